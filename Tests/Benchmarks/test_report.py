@@ -122,8 +122,9 @@ def test_operations_start_with_the_worst_ratio(run_section, valkey):
     table, _ = run_section("operations", "--valkey", valkey)
     ratios = [float(ratio) for ratio in column(table, "Ratio")]
     assert ratios == sorted(ratios)
-    [published] = [t for t in read_tables(PAGE.read_text()) if t[0].keys() == table[0].keys()]
-    assert len(table) == len(published)
+    before, after = report.around_region(PAGE, "operations")
+    [published] = read_tables(PAGE.read_text().removeprefix(before).removesuffix(after))
+    assert (len(table), table[0].keys()) == (len(published), published[0].keys())
     readme = " ".join(report.README.read_text().split())
     for title, ratio in zip(column(table, "Operation"), ratios):
         assert ratio >= 1 or title.partition(": ")[2] in readme
