@@ -47,8 +47,9 @@ class EveryPort(Store):
             "grpc": self.etcd,
             "resp": self.redis,
         }
-        client = clients.get(dict(load.settings).get("protocol"))
-        return (client or super()).measure(load, seconds, warmup)
+        if client := clients.get(dict(load.settings).get("protocol")):
+            return client.measure(load, seconds, warmup)
+        return super().measure(load, seconds, warmup)
 
 
 def add_leases_and_collections(etcd: Etcd, redis: Valkey) -> None:

@@ -3,7 +3,7 @@
 import json
 import random
 from base64 import b64encode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -38,7 +38,7 @@ Operation = Callable[[Caller], list[Request]]
 Field = tuple[int, int | str | bytes]
 
 
-def resp(*commands: list[object], writes: bool = False) -> Request:
+def resp(*commands: Sequence[object], writes: bool = False) -> Request:
     data = b"".join(encode(*words) for words in commands)
     return Request("resp", data, commands=len(commands), writes=writes)
 
@@ -76,7 +76,8 @@ def write_script(path: Path, operation: Operation, clients: int, least_bytes: in
     lists: list[list[list[Request]]] = []
     for number in range(clients):
         caller, size = Caller(number, random.Random(number)), 0
-        lists.append(own := [])
+        own: list[list[Request]] = []
+        lists.append(own)
         while not own or (len(own) * clients < OPERATIONS and size * clients < REQUEST_BYTES):
             own.append(operation(caller))
             size += sum(len(request.data) for request in own[-1])
