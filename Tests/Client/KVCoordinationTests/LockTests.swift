@@ -87,6 +87,18 @@ import Testing
     #expect(heldUntil(driven) == 6700)
   }
 
+  @Test(arguments: [false, true]) func aLeaseThatARestoreMayHaveRevivedIsGivenUp(hasLapsed: Bool)
+    throws
+  {
+    var driven = try contender()
+    driven.advance(by: .seconds(hasLapsed ? 4 : 2))
+    driven.answer(with: Self.result([.lease(nil), page(9)]))
+    let lease = LeaseState(milliseconds: 3000, deadline: 0)
+    driven.answer(with: Self.result([.lease(lease)], version: 1 << 50))
+    #expect(requested(driven) == (hasLapsed ? ["grantLease"] : []))
+    #expect((heldUntil(driven) == nil) == hasLapsed)
+  }
+
   @Test func aContenderWhoseRenewalsStayTooSlowGivesUpTheLock() throws {
     var driven = try contender()
     for answer in [Self.result([.lease(nil), page(9)])] + Array(repeating: renewed, count: 5) {

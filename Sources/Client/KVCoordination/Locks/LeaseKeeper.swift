@@ -20,6 +20,8 @@ package struct LeaseKeeper: CoordinationMachine {
   private var isMember = false
   private var renewal: (id: CallID, sentAt: Instant)?
   private var renewAt = Instant.zero
+  /// The highest `Outcome.versionBase` of the grant and the renewals.
+  var versionBase: Int64?
 
   /// Creates a keeper that starts with a renewal.
   package init(_ lease: LeaseID, options: CallOptions) {
@@ -68,6 +70,22 @@ package struct LeaseKeeper: CoordinationMachine {
       error = .leaseLost
       return
     }
+    // A restore can bring back a lease that has ended. A later token may have held the lock since.
+    let base: Int64 = outcome.versionBase ?? 0
+    if isMember, base > versionBase ?? base, now >= validUntil ?? .distantFuture {
+      error = .leaseLost
+      return
+    }
+    versionBase = max(base, versionBase ?? base)
     confirm(.milliseconds(state.milliseconds), sentAt: sent.sentAt)
+  }
+}
+
+extension Outcome {
+  /// A lower bound of the group's version base, which only a restore raises. It is exact unless the
+  /// transaction was retried.
+  var versionBase: Int64? {
+    guard case .applied(.transaction(let result), let receipt) = self else { return nil }
+    return Int64(bitPattern: result.version.rawValue &- receipt.index.rawValue)
   }
 }
