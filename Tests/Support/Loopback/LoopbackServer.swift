@@ -225,7 +225,9 @@ extension LoopbackServer {
         key >= scan.from && scan.to.map { key < $0 } ?? true
       }.sorted()
       let page = keys.prefix(scan.limit).map { key in
-        ScannedRecord(key: key, record: data[key] ?? Record(version: .zero, value: ""))
+        var record = data[key] ?? Record(version: .zero, value: "")
+        if scan.keysOnly { record.value = "" }
+        return ScannedRecord(key: key, record: record)
       }
       return .read(.page(page, more: keys.count > scan.limit), receipt)
     case .read(.pending(let read)):
