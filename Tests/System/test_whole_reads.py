@@ -244,10 +244,12 @@ def lose_cut_during(single: Cluster, name: str, *words: object) -> tuple[int, st
     output = single.folder / "output"
     # A call gives up on an unreachable node after a twentieth of its timeout.
     command = single.kvctl.using(timeout="10m").command(*words)
+    # A count receives only every 64th key.
+    first_bytes = (6 << 20) // (64 if "--count" in words else 1)
     with open(output, "wb") as file, started(command, file.fileno(), subprocess.PIPE) as process:
         counters = Path(f"/proc/{process.pid}/io")
         # The program runs in short slices, so that it cannot finish between two looks.
-        while int(counters.read_text().split()[1]) < 6 << 20:
+        while int(counters.read_text().split()[1]) < first_bytes:
             assert process.poll() is None
             process.send_signal(signal.SIGCONT)
             time.sleep(0.001)
