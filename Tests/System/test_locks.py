@@ -168,6 +168,24 @@ def test_waiters_leave_room_for_the_holder(cluster):
         assert api.send(f"DELETE {path}?token={token}").status == 200
 
 
+@pytest.mark.parametrize("method", ["POST", "PUT"])
+def test_a_restored_ticket_does_not_lower_the_token(cluster, method):
+    api, path, backup = cluster.http(), "/v1/locks/default/job", cluster.folder / "backup"
+    token = api.send(f"POST {path}?ttl=5m").json["token"]
+    ticket = api.send(f"POST {path}?ttl=5m&queue=true").json["ticket"]
+    cluster.kvctl.run("backup", "create", backup)
+    for entry in (f"ticket={ticket}", f"token={token}"):
+        api.send(f"DELETE {path}?{entry}")
+    later = api.send(f"POST {path}?ttl=5m").json["token"]
+    cluster.kvctl.run("backup", "restore", backup, "--keyspace", "default", "--replace")
+    assert api.send(f"DELETE {path}?token={token}").status == 200
+    assert api.send(f"{method} {path}?ticket={ticket}").status == 404
+
+    again = api.send(f"POST {path}?ttl=5m&queue=true").json["ticket"]
+    assert api.send(f"DELETE {path}?ticket={ticket}").status == 204
+    assert api.send(f"{method} {path}?ticket={again}").json["token"] > later
+
+
 # The responses come from a script. The renewal gets none.
 SLOW_RENEWAL = """
 import threading, time, lock

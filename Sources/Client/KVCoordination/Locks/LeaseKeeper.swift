@@ -84,7 +84,7 @@ package struct LeaseKeeper: CoordinationMachine {
 extension Outcome {
   /// A lower bound of the group's version base, which only a restore raises. It is exact unless the
   /// transaction was retried.
-  var versionBase: Int64? {
+  package var versionBase: Int64? {
     guard case .applied(.transaction(let result), let receipt) = self else { return nil }
     return Int64(bitPattern: result.version.rawValue &- receipt.index.rawValue)
   }

@@ -156,8 +156,11 @@ struct LockRoutes: Sendable {
     guard let results = result.results else {
       throw KVError(.unknown, .internal, "the response lacks the state of the lease")
     }
-    guard case .lease(let state?)? = results.first else {
-      throw absence(name, number, isTicket: call.arguments.bytes(Self.ticket) != nil)
+    let isTicket: Bool = call.arguments.bytes(Self.ticket) != nil
+    // A restore can bring back a place that has ended. A later token may have held the lock since.
+    let mayBeRevived: Bool = isTicket && !isRelease && number <= outcome.versionBase ?? 0
+    guard case .lease(let state?)? = results.first, !mayBeRevived else {
+      throw absence(name, number, isTicket: isTicket)
     }
     let time = TimeAmount.milliseconds(state.milliseconds)
     guard case .page(let records, _)? = results.last else { return (time, false) }
