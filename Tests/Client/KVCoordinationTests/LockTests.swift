@@ -99,6 +99,18 @@ import Testing
     #expect((heldUntil(driven) == nil) == hasLapsed)
   }
 
+  @Test(arguments: [9, 1 << 50] as [UInt64]) func aResumedWaiterNoticesARestore(version: UInt64)
+    throws
+  {
+    let plan = LockPlan(try LockName("a"), timeToLive: .seconds(3), options: .init())
+    var driven = Driven(LockContender(plan, resuming: 9, renewedAt: .zero))
+    driven.answer(with: Self.result([.record(record), page(5)]))
+    driven.advance(by: .seconds(4))
+    let lease = LeaseState(milliseconds: 3000, deadline: 0)
+    driven.answerAll { _ in Self.result([.lease(lease)], version: version) }
+    #expect((driven.machine.place?.number == 9) == (version == 9))
+  }
+
   @Test func aContenderWhoseRenewalsStayTooSlowGivesUpTheLock() throws {
     var driven = try contender()
     for answer in [Self.result([.lease(nil), page(9)])] + Array(repeating: renewed, count: 5) {

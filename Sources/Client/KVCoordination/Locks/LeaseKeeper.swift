@@ -20,8 +20,8 @@ package struct LeaseKeeper: CoordinationMachine {
   private var isMember = false
   private var renewal: (id: CallID, sentAt: Instant)?
   private var renewAt = Instant.zero
-  /// The highest `Outcome.versionBase` of the grant and the renewals.
-  var versionBase: Int64?
+  /// The highest `Outcome.versionBase` of the renewals.
+  private var versionBase: Int64?
 
   /// Creates a keeper that starts with a renewal.
   package init(_ lease: LeaseID, options: CallOptions) {
@@ -72,7 +72,8 @@ package struct LeaseKeeper: CoordinationMachine {
     }
     // A restore can bring back a lease that has ended. A later token may have held the lock since.
     let base: Int64 = outcome.versionBase ?? 0
-    if isMember, base > versionBase ?? base, now >= validUntil ?? .distantFuture {
+    let hasRisen: Bool = base >= lease.number || base > versionBase ?? base
+    if isMember, hasRisen, now >= validUntil ?? .distantFuture {
       error = .leaseLost
       return
     }
@@ -82,7 +83,7 @@ package struct LeaseKeeper: CoordinationMachine {
 }
 
 extension Outcome {
-  /// A lower bound of the group's version base, which only a restore raises. It is exact unless the
+  /// A lower bound of the group's version base, which every restore raises. It is exact unless the
   /// transaction was retried.
   package var versionBase: Int64? {
     guard case .applied(.transaction(let result), let receipt) = self else { return nil }

@@ -210,7 +210,6 @@ package struct LockContender: CoordinationMachine {
     let lease = LeaseID(anchor: plan.name.anchor, number: result.version.rawValue)
     keeper = LeaseKeeper(
       member: lease, timeToLive: plan.timeToLive, sentAt: sentAt, options: plan.options)
-    keeper?.versionBase = outcome.versionBase
     if case .page(let records, _)? = result.results?.last, records.first?.key == lease.memberKey {
       phase = .first
     } else {
