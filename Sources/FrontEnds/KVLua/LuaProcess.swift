@@ -6,7 +6,7 @@ internal import KVRESP
 /// A child process with one Lua state. It is killed when this object is released.
 ///
 /// Only the thread that has taken it from the engine's pool may use it.
-final class LuaProcess: @unchecked Sendable {
+@safe final class LuaProcess: @unchecked Sendable {
   /// A read or write waits this long before the CPU time is checked again.
   private static var timeoutMilliseconds: Int32 { 50 }
   /// This limit ends a process that is stopped or gets no CPU time.
@@ -18,6 +18,7 @@ final class LuaProcess: @unchecked Sendable {
   let user: String
   private let limits: LuaEngine.TimeLimits
   private var child = kv_lua_child()
+  private var side: kv_lua_side
   /// Set once the process is reaped, after which its ID may belong to another process.
   private var waitStatus: Int32?
   private var buffer = [UInt8](repeating: 0, count: 64 << 10)
@@ -27,26 +28,33 @@ final class LuaProcess: @unchecked Sendable {
   private var threadMicroseconds = 0
   /// The parts of that time that the script has used.
   private var served = (helpers: 0, commands: 0)
+  /// The time for which the process has watched its mailbox during commands, and that of the latest
+  /// command. It does not count as the script's.
+  private var watched: (total: Int, latest: Int) = (0, 0)
   /// The process's CPU time at the start of the script, and the script's limit.
   private var microseconds = (start: 0, limit: 0)
   private var timeouts: Int32 = 0
   private var nextCheck: ContinuousClock.Instant?
+  private var transferredAt: ContinuousClock.Instant = .now
 
   init(user: String, limits: LuaEngine.TimeLimits) throws(LuaFailure) {
     var child = kv_lua_child()
-    let error = unsafe kv_lua_spawn(&child, Self.timeoutMilliseconds)
+    var side = unsafe kv_lua_side()
+    let error = unsafe kv_lua_spawn(&child, &side, Self.timeoutMilliseconds)
     guard error == 0 else {
       throw LuaFailure("cannot start the Lua process: \(unsafe String(cString: strerror(error)))")
     }
     self.user = user
     self.limits = limits
     self.child = child
+    unsafe self.side = side
   }
 
   deinit {
     _ = end()
     close(child.socket)
     close(child.lifeline)
+    unsafe kv_lua_unmap(&side)
   }
 
   var isRunning: Bool {
@@ -60,7 +68,7 @@ final class LuaProcess: @unchecked Sendable {
   /// The CPU time since `resetLimits`, without the commands.
   var usedMicroseconds: Int {
     if waitStatus == nil, let time = Self.read(child.clock) { processMicroseconds = time }
-    return processMicroseconds + served.helpers - microseconds.start
+    return max(0, processMicroseconds + served.helpers - microseconds.start - watched.total)
   }
 
   /// Returns microseconds.
@@ -74,6 +82,7 @@ final class LuaProcess: @unchecked Sendable {
   func resetLimits(spent: Int) {
     _ = takeThreadTime()
     served = (0, 0)
+    watched = (0, 0)
     microseconds.start += usedMicroseconds
     microseconds.limit = limits.cpuMicroseconds - spent
     timeouts = 0
@@ -84,7 +93,11 @@ final class LuaProcess: @unchecked Sendable {
   func countHelper() { served.helpers += takeThreadTime() }
 
   func countCommand() throws(LuaFailure) {
-    served.commands += takeThreadTime()
+    let time: Int = takeThreadTime()
+    served.commands += time
+    // The thread's time includes its wait for the call, during which the script has run.
+    let elapsed = Int((.now - transferredAt) / .microseconds(1))
+    watched.latest = min(time, elapsed, Int(KV_LUA_WATCH_MICROSECONDS))
     guard served.commands > limits.commandMicroseconds else { return }
     throw LuaFailure(
       "the script's commands exceeded their time limit of \(limits.commandMicroseconds / 1000) ms")
@@ -103,6 +116,11 @@ final class LuaProcess: @unchecked Sendable {
     for index in 0..<Self.headerBytes {
       message[index] = UInt8(truncatingIfNeeded: length >> (24 - 8 * index))
     }
+    defer { watched.latest = 0 }
+    guard unsafe !kv_lua_post(&side, message, message.count, true) else {
+      watched.total += watched.latest
+      return
+    }
     var sent = 0
     while sent < message.count {
       sent += try transferred(
@@ -117,7 +135,9 @@ final class LuaProcess: @unchecked Sendable {
     var total = Self.headerBytes
     while message.count < total {
       let capacity = buffer.count
-      let count = try transferred(unsafe recv(child.socket, &buffer, capacity, 0))
+      let posted: Int = unsafe kv_lua_take(&side, &buffer)
+      let count = try unsafe transferred(
+        posted > 0 ? posted : recv(child.socket, &buffer, capacity, 0))
       message += buffer[..<count]
       guard message.count >= Self.headerBytes else { continue }
       total = Self.headerBytes + Int(Bytes(message).load(UInt32.self, at: 0))
@@ -135,6 +155,7 @@ final class LuaProcess: @unchecked Sendable {
     }
     if error == EAGAIN { timeouts += 1 }
     let now: ContinuousClock.Instant = .now
+    transferredAt = now
     if let nextCheck, now < nextCheck { return max(result, 0) }
     nextCheck = now + Self.checkInterval
     guard usedMicroseconds <= microseconds.limit else {

@@ -8,6 +8,7 @@
 
 enum { HEADER_BYTES = 4, INPUT_BYTES = 64 << 10, OUTPUT_BYTES = 1 << 20 };
 
+struct kv_lua_side kv_lua_child_side;
 static char *output, *input;
 static size_t output_count, output_capacity, input_capacity;
 
@@ -50,7 +51,9 @@ void kv_lua_patch_count(size_t offset, uint32_t count) {
 
 void kv_lua_send(void) {
   kv_lua_patch_count(0, output_count - HEADER_BYTES);
-  for (size_t sent = 0; sent < output_count;) {
+  bool expects_reply = output[HEADER_BYTES] == KV_LUA_CALL || output[HEADER_BYTES] == KV_LUA_DIGEST;
+  bool is_posted = kv_lua_post(&kv_lua_child_side, output, output_count, expects_reply);
+  for (size_t sent = 0; !is_posted && sent < output_count;) {
     ssize_t count = write(SOCKET_DESCRIPTOR, output + sent, output_count - sent);
     if (count <= 0) _exit(EXIT_FAILURE);
     sent += count;
@@ -60,6 +63,7 @@ void kv_lua_send(void) {
 
 const char *kv_lua_receive(void) {
   if (input_capacity != INPUT_BYTES) input = resize(input, input_capacity = INPUT_BYTES);
+  if (kv_lua_take(&kv_lua_child_side, input) > 0) return input + HEADER_BYTES;
   for (size_t received = 0, total = HEADER_BYTES; received < total;) {
     ssize_t count = read(SOCKET_DESCRIPTOR, input + received, input_capacity - received);
     if (count <= 0) _exit(EXIT_FAILURE);

@@ -6,8 +6,8 @@
 
 #include "CLuaSandbox.h"
 
-// The child's only file descriptors.
-enum { SOCKET_DESCRIPTOR, LIFELINE_DESCRIPTOR };
+// The child's only file descriptors. It closes the last one after mapping it.
+enum { SOCKET_DESCRIPTOR, LIFELINE_DESCRIPTOR, MEMORY_DESCRIPTOR };
 
 // interpreter.c
 _Noreturn void kv_lua_serve(void);
@@ -50,7 +50,14 @@ void kv_lua_wrap(lua_State *lua, const char *field);
 // Pushes a field of the table on top of the stack, but only if the field has this type.
 bool kv_lua_push_field(lua_State *lua, const char *field, int type);
 
+// mailbox.c
+
+extern const size_t kv_lua_shared_bytes;
+bool kv_lua_map(struct kv_lua_side *side, int memory, bool is_child);
+
 // channel.c
+
+extern struct kv_lua_side kv_lua_child_side;
 void kv_lua_begin(enum kv_lua_message kind);
 // Appends the lowest `bytes` bytes of the number, and returns their offset.
 size_t kv_lua_put(uint64_t number, int bytes);

@@ -35,7 +35,7 @@
 // A process that is started under this name becomes the interpreter.
 static char child_name[] = "kv-lua";
 
-static int spawn(pid_t *process, int socket, int lifeline) {
+static int spawn(pid_t *process, int socket, int lifeline, int memory) {
   posix_spawn_file_actions_t actions;
   posix_spawnattr_t attributes;
   posix_spawn_file_actions_init(&actions);
@@ -52,7 +52,8 @@ static int spawn(pid_t *process, int socket, int lifeline) {
   }
   int error = posix_spawn_file_actions_adddup2(&actions, socket, SOCKET_DESCRIPTOR);
   if (!error) error = posix_spawn_file_actions_adddup2(&actions, lifeline, LIFELINE_DESCRIPTOR);
-  if (!error) error = posix_spawn_file_actions_addclosefrom_np(&actions, LIFELINE_DESCRIPTOR + 1);
+  if (!error) error = posix_spawn_file_actions_adddup2(&actions, memory, MEMORY_DESCRIPTOR);
+  if (!error) error = posix_spawn_file_actions_addclosefrom_np(&actions, MEMORY_DESCRIPTOR + 1);
   if (!error) {
     error = posix_spawn(process, "/proc/self/exe", &actions, &attributes, arguments, variables);
   }
@@ -61,22 +62,26 @@ static int spawn(pid_t *process, int socket, int lifeline) {
   return error;
 }
 
-int kv_lua_spawn(struct kv_lua_child *child, int timeout_milliseconds) {
-  int sockets[2] = {-1, -1}, lifeline[2] = {-1, -1};
+int kv_lua_spawn(struct kv_lua_child *child, struct kv_lua_side *side, int timeout_milliseconds) {
+  int sockets[2] = {-1, -1}, lifeline[2] = {-1, -1}, memory = -1;
   struct timeval timeout = {.tv_usec = timeout_milliseconds * 1000};
   bool failed = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, sockets) ||
                 setsockopt(sockets[0], SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) ||
                 setsockopt(sockets[0], SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) ||
-                pipe2(lifeline, O_CLOEXEC);
-  int error = failed ? errno : spawn(&child->process, sockets[1], lifeline[0]);
+                pipe2(lifeline, O_CLOEXEC) ||
+                (memory = memfd_create(child_name, MFD_CLOEXEC)) < 0 ||
+                ftruncate(memory, kv_lua_shared_bytes) || !kv_lua_map(side, memory, false);
+  int error = failed ? errno : spawn(&child->process, sockets[1], lifeline[0], memory);
   if (!error && (error = clock_getcpuclockid(child->process, &child->clock))) {
     kill(child->process, SIGKILL);
     waitpid(child->process, NULL, 0);
   }
+  if (error && !failed) kv_lua_unmap(side);
   child->socket = sockets[0];
   child->lifeline = lifeline[1];
-  int unused[] = {sockets[1], lifeline[0], error ? sockets[0] : -1, error ? lifeline[1] : -1};
-  for (int index = 0; index < 4; index++) {
+  int unused[] = {sockets[1], lifeline[0], memory, error ? sockets[0] : -1,
+                  error ? lifeline[1] : -1};
+  for (int index = 0; index < 5; index++) {
     if (unused[index] >= 0) close(unused[index]);
   }
   return error;
@@ -94,10 +99,10 @@ bool kv_lua_install_filter(void) {
   struct sock_filter rules[] = {
       LOAD(arch), REQUIRE(ARCHITECTURE), LOAD(nr),
       ALLOW(read), ALLOW(write), ALLOW(exit_group), ALLOW(clock_gettime),
-      ALLOW(brk), ALLOW(mremap), ALLOW(munmap),
+      ALLOW(brk), ALLOW(mremap), ALLOW(munmap), ALLOW(sched_yield),
 #if IS_SANITIZED
       ALLOW(mmap), ALLOW(mprotect), ALLOW(madvise), ALLOW(sigaltstack), ALLOW(rt_sigprocmask),
-      ALLOW(futex), ALLOW(sched_yield), ALLOW(getpid), ALLOW(gettid), ALLOW(prlimit64),
+      ALLOW(futex), ALLOW(getpid), ALLOW(gettid), ALLOW(prlimit64),
 #endif
       // Such mappings are not executable, and they count towards RLIMIT_DATA.
       REQUIRE(SYS_mmap),
@@ -136,7 +141,8 @@ __attribute__((constructor)) static void become_child(int count, char **argument
   free(first_allocation);
   bool is_confined = atexit(report_exhausted_memory) == 0 && prctl(PR_SET_DUMPABLE, 0) == 0 &&
                      setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) == 0 && limit_memory() &&
-                     die_with_parent() && kv_lua_install_filter();
+                     kv_lua_map(&kv_lua_child_side, MEMORY_DESCRIPTOR, true) &&
+                     close(MEMORY_DESCRIPTOR) == 0 && die_with_parent() && kv_lua_install_filter();
   if (!is_confined) _exit(KV_LUA_EXIT_UNCONFINED);
   kv_lua_serve();
 }

@@ -27,6 +27,19 @@ import Testing
     #expect(database.eval("local a = {} a[1] = a return a").hasSuffix("reached lua stack limit"))
   }
 
+  /// A message that is too large for the mailbox, or too late for it, goes through the socket.
+  @Test func callsOfAnySizeAndPaceGetTheirOwnReplies() {
+    let source = """
+      for i = 1, 2000 do
+        local text = string.rep('x', i % 7 == 0 and 16000 + i % 700 or 1) .. i
+        for _ = 1, i % 50 * 400 do end
+        if redis.call('echo', text) ~= text then return i end
+      end
+      return 0
+      """
+    #expect(database.eval(source) == ":0")
+  }
+
   @Test func anErrorKeepsEarlierWrites() {
     #expect(
       database.eval("redis.call('set', 'a', 'x')\nredis.call('incr', 'a')")

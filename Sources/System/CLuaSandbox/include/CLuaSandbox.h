@@ -6,7 +6,7 @@
 //
 // The parent's messages are in RESP. A request is an array of the source, KEYS, ARGV, a random
 // seed, and 1 to run the script or 0 to compile it only. The child's messages start with a
-// `kv_lua_message`.
+// `kv_lua_message`. A message goes through a mailbox if it can, and otherwise through a socket.
 #pragma once
 #include <stdbool.h>
 #include <sys/types.h>
@@ -39,7 +39,25 @@ enum {
   KV_LUA_MESSAGE_BYTES = 80 << 20,
   // An error replaces any value of a result that is nested more deeply.
   KV_LUA_DEPTH = 64,
+  KV_LUA_MAILBOX_BYTES = 16 << 10,
+  // A side watches its mailbox for this long before it sleeps on the socket.
+  KV_LUA_WATCH_MICROSECONDS = 100,
 };
+
+// One process's view of the two mailboxes. Only mailbox.c uses the fields.
+struct kv_lua_side {
+  struct kv_lua_mailbox *incoming, *outgoing;
+  bool is_watching;
+  // The messages that are left of the current pause in watching, and the length of the next pause.
+  int paused, pause;
+};
+
+// Returns false if the message has to go through the socket.
+bool kv_lua_post(struct kv_lua_side *side, const void *bytes, size_t count, bool expects_reply);
+// Returns the size of the reply, or 0 if it will come through the socket. `buffer` has at least
+// KV_LUA_MAILBOX_BYTES.
+size_t kv_lua_take(struct kv_lua_side *side, void *buffer);
+void kv_lua_unmap(struct kv_lua_side *parent);
 
 struct kv_lua_child {
   pid_t process;
@@ -52,7 +70,7 @@ struct kv_lua_child {
 };
 
 // Returns 0 or an error number. The timeout is less than a second.
-int kv_lua_spawn(struct kv_lua_child *child, int timeout_milliseconds);
+int kv_lua_spawn(struct kv_lua_child *child, struct kv_lua_side *side, int timeout_milliseconds);
 
 // Makes the kernel kill the process if the calling thread uses a system call that the interpreter
 // does not need. It is declared here for tests, because no script can make such a call.
