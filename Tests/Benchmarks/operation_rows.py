@@ -22,6 +22,7 @@ SHORT_RANGE, LONG_RANGE, COUNTED_RANGE, BATCH = 10, 1000, 10_000, 100
 ELEMENTS = 1000
 # No element takes fewer bytes in a reply.
 ELEMENT_BYTES = 12
+WATCHERS, ACCOUNTS = 1000, 10
 
 
 @dataclass
@@ -34,6 +35,8 @@ class Row:
     clients: int = CLIENTS
     # The smallest size of a correct reply.
     least_bytes: int = 0
+    # An operation of the etcd port lasts until this many watchers of `watched` have its event.
+    watchers: int = 0
 
 
 def key(number: int) -> str:
@@ -86,6 +89,7 @@ def native() -> Iterator[Row]:
     yield Row("put with 1 client", Load("put", 1, 1))
     yield Row("ap put", Load("ap-put", CLIENTS, 8))
     yield Row("transaction on two partitions", cross, lambda c: [etcd_puts(some_keys(c, 2))])
+    yield Row("saga of two steps", Load("saga", CLIENTS, 8), lambda c: [etcd_puts(some_keys(c, 2))])
 
 
 def http_api() -> Iterator[Row]:
@@ -116,6 +120,17 @@ def http_api() -> Iterator[Row]:
         operations = [{"put": {"key": k, "value": value()}} for k in some_keys(caller, BATCH)]
         return [http("POST /v1/txn/default", {"then": operations})]
 
+    def accounts(caller: Caller) -> list[str]:
+        return [f"account-{number}" for number in caller.random.sample(range(ACCOUNTS), 2)]
+
+    def transfer(caller: Caller) -> list[Request]:
+        additions = [{"add": {"key": k, "delta": d}} for k, d in zip(accounts(caller), (-1, 1))]
+        return [http("POST /v1/txn/default", {"then": additions})]
+
+    def put_accounts(caller: Caller) -> list[Request]:
+        operations = [{"requestPut": coded(key=k, value="1")} for k in accounts(caller)]
+        return gateway("txn", {"success": operations})
+
     def put(title: str, name: Callable[[Caller], str], size: int, clients: int) -> Row:
         return Row(
             title,
@@ -141,6 +156,7 @@ def http_api() -> Iterator[Row]:
     yield put("put of 64 KiB", large_key, LARGE_VALUE_BYTES, FEW_CLIENTS)
     title = f"transaction of {BATCH} puts"
     yield Row(title, puts, lambda c: batch(c, "requestPut", value=value()), FEW_CLIENTS)
+    yield Row(f"transfer among {ACCOUNTS} accounts", transfer, put_accounts)
 
 
 def etcd_port() -> Iterator[Row]:
@@ -168,6 +184,8 @@ def etcd_port() -> Iterator[Row]:
     title = f"transaction of {BATCH} puts"
     yield Row(title, lambda c: [etcd_puts(some_keys(c, BATCH))], clients=FEW_CLIENTS)
     yield Row(f"{BATCH} puts and a range delete", put_and_delete, clients=FEW_CLIENTS)
+    watched = [grpc("KV/Put", (1, "watched"), (2, value()))]
+    yield Row(f"put to {WATCHERS:,} watchers", lambda _: watched, clients=1, watchers=WATCHERS)
     yield Row("lock with 2 contenders", lock, clients=2)
     yield Row(f"lock with {CLIENTS} contenders", lock, clients=CLIENTS)
     yield Row("put of 64 KiB", put_large, clients=FEW_CLIENTS)

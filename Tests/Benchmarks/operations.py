@@ -5,7 +5,7 @@ from copy import copy
 from pathlib import Path
 from statistics import median
 
-from Benchmarks import operation_rows, sizes
+from Benchmarks import operation_commands, operation_rows, sizes
 from Benchmarks.loads import Figures, Load
 from Benchmarks.operation_rows import Row
 from Benchmarks.other_systems import Etcd, OtherSystem, Valkey
@@ -70,7 +70,7 @@ def compare(run: Run, title: str, row: Row, stores: list[EveryPort], peer: Side)
         path = run.clusters[peer].folder / f"{name}.json"
         if isinstance(given, Load):
             return given
-        return write_script(path, given, row.clients, row.least_bytes)
+        return write_script(path, given, row.clients, row.least_bytes, row.watchers)
 
     note(f"measuring {title}")
     ours = load("ours", row.ours)
@@ -100,6 +100,12 @@ def section(run: Run, etcd: Etcd, valkey: Valkey) -> Output:
     }
     results: list[tuple[float, str, Side]] = []
     slower: dict[str, list[str]] = {}
+
+    def rank(interface: str, name: str, peer: Side) -> None:
+        ratio = median(run.ratios(CURRENT, peer.name, title := f"{interface}: {name}"))
+        results.append((ratio, title, peer))
+        slower.setdefault(f"{interface}, against {peer.name}", []).extend([name] * (ratio < 1))
+
     with run.started([*stores, etcd, unused_etcd, valkey], sizes.KEYS):
         add_leases_and_collections(unused_etcd, valkey)
         for store in stores:
@@ -107,11 +113,12 @@ def section(run: Run, etcd: Etcd, valkey: Valkey) -> Output:
             store.fill_ports()
             add_leases_and_collections(store.etcd, store.redis)
         for interface, (rows, peer) in interfaces.items():
-            slower[f"{interface}, against {peer.name}"] = behind = []
             for row in rows:
-                compare(run, title := f"{interface}: {row.title}", row, stores, peer)
-                results.append((median(run.ratios(CURRENT, peer.name, title)), title, peer))
-                behind += [row.title] if results[-1][0] < 1 else []
+                compare(run, f"{interface}: {row.title}", row, stores, peer)
+                rank(interface, row.title, peer)
+        operation_commands.compare(run, "kvctl", list(stores), etcd)
+        for name in operation_commands.TITLES:
+            rank("kvctl", name, etcd)
     results.sort(key=lambda result: result[0])
 
     def cells(title: str, peer: Side) -> list[str]:

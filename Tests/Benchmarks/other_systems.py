@@ -172,17 +172,18 @@ def in_folder(path: Path, name: str) -> Path:
 
 
 def debian_etcd() -> Path:
-    """Unpack Debian's package. Installing it on the system would also start an etcd service."""
-    program = CACHE / "etcd"
-    if not program.exists():
-        note("unpacking Debian's package etcd-server")
-        with tempfile.TemporaryDirectory(None, "package-", CACHE) as folder:
+    """Unpack Debian's packages. Installing them on the system would also start an etcd service."""
+    folder = CACHE / "debian-etcd"
+    if not folder.exists():
+        note("unpacking Debian's packages etcd-server and etcd-client")
+        with tempfile.TemporaryDirectory(None, "package-", CACHE) as packages:
             script = """cd "$1"
-                apt-get download etcd-server || { apt_get update && apt-get download etcd-server; }
-                dpkg-deb --extract ./*.deb ."""
-            shell(script, folder)
-            Path(folder, "usr/bin/etcd").rename(program)
-    return program
+                download() { apt-get download etcd-server etcd-client; }
+                download || { apt_get update && download; }
+                for package in ./*.deb; do dpkg-deb --extract "$package" .; done"""
+            shell(script, packages)
+            Path(packages, "usr/bin").rename(folder)
+    return folder / "etcd"
 
 
 def find_etcd(path: Path | None) -> Path:

@@ -71,7 +71,9 @@ def grpc(method: str, *fields: Field, package: str = "etcdserverpb") -> Request:
     return Request("grpc", message(*fields), method=f"/{package}.{method}")
 
 
-def write_script(path: Path, operation: Operation, clients: int, least_bytes: int) -> Load:
+def write_script(
+    path: Path, operation: Operation, clients: int, least_bytes: int, watchers: int = 0
+) -> Load:
     """Return the load that replays the file. Equal arguments select the same keys."""
     lists: list[list[list[Request]]] = []
     for number in range(clients):
@@ -85,7 +87,8 @@ def write_script(path: Path, operation: Operation, clients: int, least_bytes: in
     def as_json(value: Request | bytes) -> object:
         return b64encode(value).decode() if isinstance(value, bytes) else asdict(value)
 
-    path.write_text(json.dumps({"leastBytes": least_bytes, "clients": lists}, default=as_json))
+    script = {"leastBytes": least_bytes, "clients": lists, "watchers": watchers}
+    path.write_text(json.dumps(script, default=as_json))
     protocol = lists[0][0][0].protocol
     connections = min(clients, GRPC_CONNECTIONS) if protocol == "grpc" else clients
     return Load("script", clients, connections).using(script=path, protocol=protocol)

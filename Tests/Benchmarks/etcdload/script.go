@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/clientv3"
 	"google.golang.org/grpc"
 )
 
@@ -33,6 +34,8 @@ type script struct {
 	LeastBytes int
 	// Each client repeats its operations. The requests of an operation run one after another.
 	Clients [][][]request
+	// This many watchers watch the key "watched". An operation ends when each has had an event.
+	Watchers int
 }
 
 // sender returns the size of the reply.
@@ -53,15 +56,47 @@ func newReplays(deadline time.Time) []func(context.Context) error {
 	for i := range senders {
 		senders[i] = connectSender(nodes[i%len(nodes)], deadline)
 	}
+	events := watch(all.Watchers)
 	var replays []func(context.Context) error
 	for i, operations := range all.Clients {
 		operations, send, count := operations, senders[i%*conns], 0
 		replays = append(replays, func(ctx context.Context) error {
 			count++
-			return replay(ctx, operations[count%len(operations)], send, all.LeastBytes)
+			err := replay(ctx, operations[count%len(operations)], send, all.LeastBytes)
+			for i := 0; i < all.Watchers && err == nil; i++ {
+				select {
+				case <-events:
+				case <-ctx.Done():
+					err = ctx.Err()
+				}
+			}
+			return err
 		})
 	}
 	return replays
+}
+
+// watch returns a channel with an element for each event that one of the watchers receives.
+func watch(watchers int) <-chan struct{} {
+	const connections = 9
+	events := make(chan struct{}, watchers)
+	var links []*clientv3.Client
+	for i := 0; i < watchers; i++ {
+		if i < connections {
+			links = append(links, connect(i))
+		}
+		link := links[i%connections]
+		responses := link.Watch(context.Background(), "watched", clientv3.WithCreatedNotify())
+		<-responses
+		go func() {
+			for response := range responses {
+				for range response.Events {
+					events <- struct{}{}
+				}
+			}
+		}()
+	}
+	return events
 }
 
 func replay(ctx context.Context, operation []request, send sender, leastBytes int) error {
