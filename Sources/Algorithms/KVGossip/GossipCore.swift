@@ -28,7 +28,7 @@ package struct GossipCore: Sendable {
   private var nextExchange = Instant.zero
   private var lastInput = Instant.zero
   private var isStopping = false
-  private var load: UInt16 = 0
+  private var vitals = GossipMessage.Vitals()
   private var random: SeededRandom
 
   /// - Parameter incarnation: The highest incarnation number that was persisted (see
@@ -95,10 +95,10 @@ package struct GossipCore: Sendable {
 
   /// Runs timers. Call it at `nextDeadline`, or at short intervals.
   package mutating func tick(
-    now: Now, load: UInt16 = 0, into outputs: inout GossipOutputs
+    now: Now, load: UInt16 = 0, isIdle: Bool = false, into outputs: inout GossipOutputs
   ) {
     guard clusterID != 0 else { return }
-    self.load = load
+    vitals = GossipMessage.Vitals(load: load, isIdle: isIdle)
     compensateForPause(now: now.instant)
     announce(&outputs)
     for node in table.expiredSuspects(now: now.instant) {
@@ -231,7 +231,7 @@ package struct GossipCore: Sendable {
     switch message.body {
     case .ping(let sequence, let target, let directoryID):
       guard target == node, directoryID == 0 || directoryID == self.directoryID else { return }
-      let vitals = GossipMessage.Vitals(wallMilliseconds: now.wallMilliseconds, load: load)
+      vitals.wallMilliseconds = now.wallMilliseconds
       send(.ack(sequence: sequence, vitals), to: at, by: transport, &outputs)
     case .pingRequest(let sequence, let target, _):
       guard table.position(of: target) != nil else { return }

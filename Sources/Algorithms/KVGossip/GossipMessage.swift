@@ -33,8 +33,14 @@ package struct GossipMessage: Hashable, Sendable {
     package var wallMilliseconds: UInt64
     /// Event loop utilization, 0 to 1000.
     package var load: UInt16
+    /// Whether the member has almost no requests from clients. It is the highest bit of the encoded
+    /// load, and needs cluster version 6.
+    package var isIdle: Bool
 
-    package init(wallMilliseconds: UInt64 = 0, load: UInt16 = 0) {
+    fileprivate static var idleBit: UInt16 { 0x8000 }
+
+    package init(wallMilliseconds: UInt64 = 0, load: UInt16 = 0, isIdle: Bool = false) {
+      self.isIdle = isIdle
       self.wallMilliseconds = wallMilliseconds
       self.load = load
     }
@@ -91,7 +97,7 @@ package struct GossipMessage: Hashable, Sendable {
       writer.append(UInt8(3))
       writer.append(sequence)
       writer.append(vitals.wallMilliseconds)
-      writer.append(vitals.load)
+      writer.append(vitals.load | (vitals.isIdle ? Vitals.idleBit : 0))
     case .nack(let sequence):
       writer.append(UInt8(4))
       writer.append(sequence)
@@ -136,10 +142,11 @@ package struct GossipMessage: Hashable, Sendable {
         ? .ping(sequence: sequence, target: target, directoryID: directoryID)
         : .pingRequest(sequence: sequence, target: target, directoryID: directoryID)
     case 3:
-      return .ack(
-        sequence: sequence,
-        Vitals(
-          wallMilliseconds: try reader.read(UInt64.self), load: try reader.read(UInt16.self)))
+      let time: UInt64 = try reader.read()
+      let load: UInt16 = try reader.read()
+      let vitals = Vitals(
+        wallMilliseconds: time, load: load & ~Vitals.idleBit, isIdle: load & Vitals.idleBit != 0)
+      return .ack(sequence: sequence, vitals)
     case 4: return .nack(sequence: sequence)
     default: throw .unknownValue(what: "gossip message type", value: UInt64(kind))
     }

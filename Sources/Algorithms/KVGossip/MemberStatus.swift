@@ -8,6 +8,7 @@ package struct MemberStatus: Sendable {
   package var since: Instant
   package var software: String
   package var load: UInt16
+  package var isIdle: Bool
   /// How far the member's clock is ahead of the local one. `nil` until it has responded to a
   /// direct probe.
   package var clockAheadMilliseconds: Int64?
@@ -20,7 +21,7 @@ extension MemberTable.Member {
   var status: MemberStatus {
     MemberStatus(
       node: node, address: address, liveness: liveness, since: since, software: software,
-      load: vitals.load, clockAheadMilliseconds: clockAheadMilliseconds, roundTrip: roundTrip,
-      losesDatagrams: losesDatagrams)
+      load: vitals.load, isIdle: vitals.isIdle, clockAheadMilliseconds: clockAheadMilliseconds,
+      roundTrip: roundTrip, losesDatagrams: losesDatagrams)
   }
 }

@@ -194,6 +194,8 @@ package struct KeyDigest: Hashable, Sendable {
 package struct APQueryResponse: Hashable, Sendable {
   package var result: APQueryResult
   package var stable: HybridTime
+  /// Set if a page is complete only through this key, although it does not announce more.
+  package var boundary: Bytes?
 
   package init(_ answer: APQueryResult, stable: HybridTime) {
     self.result = answer

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// Finds the key at which the pages of a node's partitions end, by merging their keys.
 ///
@@ -11,7 +11,7 @@ package struct ScanBoundary {
   /// The keys through the boundary, in scan order.
   private var keys: [Bytes] = []
   private var partitions = 0
-  private var boundary: Bytes?
+  package private(set) var boundary: Bytes?
 
   package init(_ scan: ScanCommand) { self.scan = scan }
 
@@ -28,11 +28,16 @@ package struct ScanBoundary {
   }
 
   package mutating func add(_ records: [ScannedRecord]) {
+    add(count: records.count) { records[$0].key }
+  }
+
+  /// Adds the page of a partition. `keyAt` returns the key at a position in that page.
+  package mutating func add(count: Int, keyAt: (Int) -> Bytes) {
     partitions += 1
     guard let share = scan.mergedPage?.share(of: partitions) else { return }
     if keys.isEmpty { keys.reserveCapacity(4 * share) }
-    for at in records.indices {
-      let key = records[at].key
+    for at in 0..<count {
+      let key: Bytes = keyAt(at)
       let position = firstPosition(below: keys.count) { comes(key, before: keys[$0]) }
       keys.insert(key, at: position)
     }
@@ -57,7 +62,7 @@ package struct ScanBoundary {
     result = .page(records, more: true)
   }
 
-  @inline(__always) private func comes(_ a: Bytes, before b: Bytes) -> Bool {
+  @inline(__always) package func comes(_ a: Bytes, before b: Bytes) -> Bool {
     scan.descending ? b < a : a < b
   }
 }

@@ -132,8 +132,8 @@ extension Request {
       writer.append(UInt16(2 * scan.otherPartitions.count))
       for partition in scan.otherPartitions { writer.append(partition.rawValue) }
       count += 1
-      pair(.mergedPage, scan.mergedPage?.encoded)
     }
+    if case .read(.scan(let scan)) = body { pair(.mergedPage, scan.mergedPage?.encoded) }
     if let apOptions {
       pair(.timeToLive, apOptions.timeToLive?.microseconds)
       pair(.clock, apOptions.clock?.rawValue)
@@ -200,7 +200,9 @@ extension Request {
     switch method {
     case .get, .multiGet, .scan:
       var command = try ReadCommand(from: &reader, method: method)
-      if let partitions, !isPending { try command.addPartitions(decoding: partitions, for: page) }
+      if partitions != nil || page != nil, !isPending {
+        try command.addPartitions(decoding: partitions ?? Bytes(), for: page)
+      }
       if isCounted, !isPending, partitions == nil { command.countRuns() }
       body = .read(isPending ? .pending(command) : command)
     case .mutate:
@@ -330,7 +332,7 @@ extension ReadCommand {
       else { throw .invalid("partitions of a scan: too many, or not in ascending order") }
       scan.otherPartitions.append(partition)
     }
-    if !scan.otherPartitions.isEmpty { scan.mergedPage = page }
+    scan.mergedPage = page
     self = .scan(scan)
   }
 

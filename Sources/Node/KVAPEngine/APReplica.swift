@@ -288,6 +288,9 @@ struct APReplica: Sendable {
     given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
     let stable = response.stable
+    if let boundary: Bytes = response.boundary, case .page(let scan, set.own) = purpose {
+      reads.end(scan: scan, at: boundary)
+    }
     switch (purpose, response.result) {
     case (.siblings(let operation), .record(let record)):
       let stored = ReadResponse(replica: set.own, record: record, stable: stable)

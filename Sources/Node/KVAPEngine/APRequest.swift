@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 package import KVLeaderless
 package import KVNodeContract
 package import KVWire
@@ -40,7 +40,7 @@ package struct APRequest: Sendable {
     case write(KeyName, Bytes?)
     case read(KeyName)
     case multiGet([KeyName])
-    case scan(RecordRange, keysOnly: Bool)
+    case scan(RecordRange, keysOnly: Bool, merged: MergedPage? = nil)
     case repair(RepairCommand)
   }
 

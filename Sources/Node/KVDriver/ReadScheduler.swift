@@ -191,9 +191,12 @@ final class ReadScheduler<IO: WorkerIO> {
     let kind: JobKind = user == nil ? .apScan : .pageRead
     guard user == nil || admit(.pages(pages), as: kind) else { return }
     let cancellation = track(.pages(pages), as: kind)
+    let short: [ShortPage] = pages.compactMap {
+      ShortPage($0.query, of: $0.partition, in: $0.client?.mergedPage)
+    }
     runner.inBackground(kind) { [apStates] () throws(StorageError) -> [APQueryResponse]? in
       try ReadCancellation.attempt { () throws(StorageError) in
-        try apStates.read(shortPages: pages.map { ($0.partition, $0.query) }, until: cancellation)
+        try apStates.read(short, until: cancellation)
       }
     } then: { [self] (responses) throws(StorageError) in
       if responses == nil { reportStopped(.pages(pages)) }

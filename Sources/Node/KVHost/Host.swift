@@ -31,6 +31,7 @@ package struct Host: Sendable {
   private var log: NodeLog
   private var resources: ResourceMonitor
   private var transferRate = TransferRate()
+  private var idleness: IdleDetector
   private var pauses: PauseDetector
   private var shutdownAt: Instant?
   private var hasStarted = false
@@ -52,6 +53,7 @@ package struct Host: Sendable {
     log = NodeLog(configuration)
     resources = ResourceMonitor(configuration)
     pauses = PauseDetector(configuration.raft)
+    idleness = IdleDetector(now: now)
     transferRate.setMoves(map.moveNumbers, now: now)
   }
 
@@ -101,6 +103,8 @@ package struct Host: Sendable {
   package var etcdURLs: [(NodeID, EtcdURL)] { links.peers.etcdURLs }
 
   package mutating func setTransfersUrgent(_ isUrgent: Bool) { transferRate.isUrgent = isUrgent }
+  package mutating func dataRequested() { idleness.countRequest() }
+
   package mutating func redisPortClosed() { membership.hasClosedRedis = true }
 
   /// The peers that have announced a Redis port to this process. A lost link or a suspicion counts
@@ -179,13 +183,17 @@ package struct Host: Sendable {
     tickLinks(mapAsOf: meta.currentAsOf, now: now.instant, &workerInputs, &outputs)
 
     guard readiness.participation.runsReplicas else { return }
-    let news = members.tick(load: gauges.load, now: now, links.peers, &outputs)
+    idleness.tick(now: now.instant)
+    let isIdle: Bool = idleness.isIdle && map.version >= .sixth
+    let news = members.tick(load: gauges.load, isIdle: isIdle, now: now, links.peers, &outputs)
     apply(news, now: now.instant, &workerInputs, &outputs)
     tickAdmission(now: now.instant, &workerInputs, &outputs)
 
     guard readiness.bootstrap.isAdmitted else { return }
     tickLog(now: now.instant, &workerInputs, &outputs)
     if gauges.followsSleep { transferRate.slept() }
+    transferRate.mayExceedLimit =
+      isIdle && map.movePolicy.bytesPerSecond == 0 && members.areIdle(links.peers)
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
       fastestWrite: log.fastestWrite ?? .zero, isUnderPressure: gauges.isUnderPressure,

@@ -23,6 +23,8 @@ package enum HostLimits {
   /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to a
   /// tenth of the configured rate limit if that is higher, and never exceeds that limit.
   package static var busyTransferBytesPerSecond: Int { 6 << 20 }
+  /// The transfer rate of an idle cluster, in bytes per second, unless the operator has set one.
+  static var idleTransferBytesPerSecond: Int { 1 << 30 }
   /// While a move has been running for longer than this, the load does not throttle transfers.
   package static var throttledMoveTime: TimeAmount { .seconds(1800) }
   /// The event loop utilization, of 1000, from which a node does not count as slow.

@@ -53,6 +53,11 @@ struct MemberMonitor: Sendable {
     nodes.compactMap { core.status(of: $0) }.filter { $0.liveness == .up }.map(\.load)
   }
 
+  /// Whether all peers that are up have reported that they are idle. It allocates nothing.
+  func areIdle(_ peers: borrowing PeerDirectory) -> Bool {
+    peers.allSatisfy { core.status(of: $0).map { $0.isIdle || $0.liveness != .up } ?? true }
+  }
+
   private func usesDatagrams(_ node: NodeID, _ peers: borrowing PeerDirectory) -> Bool {
     hasDatagrams && !peers.lacksDatagrams(node)
   }
@@ -93,10 +98,11 @@ struct MemberMonitor: Sendable {
   }
 
   mutating func tick(
-    load: UInt16, now: Now, _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
+    load: UInt16, isIdle: Bool, now: Now, _ peers: borrowing PeerDirectory,
+    _ outputs: inout NodeOutputs
   ) -> GossipChanges {
     cancelLostProbes(now: now.instant, peers)
-    core.tick(now: now, load: load, into: &gossipOutputs)
+    core.tick(now: now, load: load, isIdle: isIdle, into: &gossipOutputs)
     gossipOutputs.moved += seeds.tick(core, now: now.instant)
     livenessLog.tick(now: now.instant, &outputs.events)
     logChanges(now: now.instant, &outputs)

@@ -144,6 +144,8 @@ package struct NodeOutputs: Sendable {
     /// Whether the query is subject to the driver's memory limit. True for a read's first queries
     /// if it needs several replicas, because their results are held until those replicas respond.
     package var isHeld: Bool
+    /// The page that the client merges from this query and those of the other partitions.
+    package var mergedPage: MergedPage?
 
     package init(caller: Caller, deadline: Instant, isHeld: Bool) {
       self.caller = caller

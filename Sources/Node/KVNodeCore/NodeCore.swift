@@ -172,6 +172,10 @@ package struct NodeCore: Sendable {
       let caller = gate.requestArrived(on: connection, stream: frame.stream)
       do throws(Failure) {
         let request = try Request(framePayload: frame.payload, waited: waited)
+        switch request.body {
+        case .read, .mutate, .redis: host.dataRequested()
+        case .admin, .map, .watch: break
+        }
         serve(request, bytes: frame.payload.count, from: caller, now: now, &outputs)
       } catch {
         outputs.reject(caller, error, now: now.instant)

@@ -70,7 +70,8 @@ package struct MovesListing: ClusterListing {
   /// Describes the current limits on replica moves.
   package static func limits(_ map: ClusterMap) -> String {
     "Limits: \(Measure.counted(map.movesAtOnce, "partition")) at once, "
-      + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s per node."
+      + "\(Measure.show(bytes: UInt64(map.transferBytesPerSecond)))/s per node"
+      + (map.movePolicy.bytesPerSecond == 0 ? " unless the cluster is idle." : ".")
   }
 
   /// Messages about the conditions that block replica moves until an operator acts: moves are

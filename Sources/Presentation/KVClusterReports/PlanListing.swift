@@ -49,11 +49,12 @@ package struct PlanListing: ClusterListing {
   var totalBytes: UInt64 { map.members.reduce(0) { $0 + bytes(gains($1.node)) } }
 
   /// The transfer rate in bytes per second. It is averaged over the nodes because each node's rate
-  /// fluctuates. If no node responded, the configured rate limit is used.
+  /// fluctuates. If no node responded, the configured rate limit is used. An idle cluster exceeds
+  /// that limit by as much as its machines allow, which is not known in advance.
   private var rate: UInt64 {
     let rates = status.rows.compactMap { $0.report?.replicas.bytesPerSecond }
     guard !rates.isEmpty else { return UInt64(map.transferBytesPerSecond) }
-    return max(1, rates.reduce(0, +) / UInt64(rates.count))
+    return min(max(1, rates.reduce(0, +) / UInt64(rates.count)), UInt64(map.transferBytesPerSecond))
   }
 
   /// The estimated duration of all moves. The busiest receiver copies its data at the rate that the

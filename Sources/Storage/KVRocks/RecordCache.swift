@@ -98,13 +98,31 @@ struct RecordCache: Sendable {
 
   /// Call before a change that goes directly to RocksDB, and call `resume` after it. In between,
   /// the cache has none of the affected keys and accepts no results.
-  mutating func suspend(for batch: MemoryBatch) {
+  ///
+  /// Returns the positions of the last puts of the keys that it has evicted, for `refill`.
+  @discardableResult
+  mutating func suspend(for batch: MemoryBatch) -> [Int] {
     suspensions += 1
-    for position in 0..<batch.count {
+    var evicted: [Int] = []
+    for position in (0..<batch.count).reversed() {
       switch batch[position] {
-      case .put(let key, _), .delete(let key): update(key, hash: XXH3.hash(key), to: nil)
+      case .put(let key, _):
+        let hash: UInt64 = XXH3.hash(key)
+        if find(key, hash) != nil { evicted.append(position) }
+        update(key, hash: hash, to: nil)
+      case .delete(let key): update(key, hash: XXH3.hash(key), to: nil)
       case .deleteRange(let from, let to): invalidate(from: from, to: to)
       }
+    }
+    return batch.deletesRanges ? [] : evicted
+  }
+
+  /// Caches the new values of the evicted keys, which would otherwise be lost whenever the load
+  /// makes batches large. It must directly follow `resume`, once RocksDB has the batch.
+  mutating func refill(_ positions: [Int], of batch: MemoryBatch) {
+    for position in positions {
+      guard case .put(let key, let value) = batch[position] else { continue }
+      fill(key, hash: XXH3.hash(key), with: value, ticket: ticket)
     }
   }
 

@@ -42,10 +42,17 @@ final class RocksWriter: @unchecked Sendable {
       if mayBuffer, buffer(batch) { return }
       try drain(&state)
       if mayBuffer, buffer(batch) { return }
-      database.recent.withLock { $0.cache.suspend(for: batch) }
-      defer { database.recent.withLock { $0.cache.resume() } }
+      let evicted: [Int] = database.recent.withLock { $0.cache.suspend(for: batch) }
+      var isWritten: Bool = false
+      defer {
+        database.recent.withLock { [isWritten] recent in
+          recent.cache.resume()
+          if isWritten { recent.cache.refill(evicted, of: batch) }
+        }
+      }
       for position in 0..<batch.count { add(batch[position], &state) }
       try writePending(&state)
+      isWritten = true
     }
   }
 

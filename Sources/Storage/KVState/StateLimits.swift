@@ -10,7 +10,7 @@ package enum StateLimits {
   /// fetched per group at a time, and the bytes after which a read job stops. The rest follow.
   package static var applyLookups: Int { 64 }
   package static var applyLookupBytes: Int { 256 << 10 }
-  /// A scan for sorted ap keys gives way to lookups once it takes more steps than this per key.
+  /// A scan for sorted keys gives way to lookups once it takes more steps than this per key.
   static var scanStepsPerLookup: Int { 8 }
   /// The number of ap records at which an apply batch ends. The rest follow in later batches.
   static var apBatchRecords: Int { 2048 }

@@ -17,12 +17,14 @@ enum Samples {
   private static let get = Transaction(then: [.get("k")])
   private static let getBytes = "0000000100000000000000010100016b00000000"
 
-  private static func step(_ step: TwoPhaseMessage.Step, _ fields: String...)
+  private static func step(_ step: TwoPhaseMessage.Step, ends: [RunEnd] = [], _ fields: String...)
     -> (body: CommandBody, bytes: String)
   {
     let run = RunID(coordinator: PartitionID(2), number: LogIndex(7))
     let prefix = [head("85"), "0002", "0000000000000007", "00000001"]
-    return (.twoPhase(TwoPhaseMessage(run, in: .default, step)), (prefix + fields).joined())
+    var message = TwoPhaseMessage(run, in: .default, step)
+    message.ends = ends
+    return (.twoPhase(message), (prefix + fields).joined())
   }
 
   static let bodies: [(body: CommandBody, bytes: String)] = [
@@ -91,6 +93,9 @@ enum Samples {
       .finish(RunCommit(succeeded: false, writers: [mark])), "02", "0100", "00000001",
       "00030000000000000009"),
     step(.decide(.busy, nil), "03", "22", "00"),
+    step(
+      .decide(.busy, nil), ends: [RunEnd(LogIndex(5), result: .done)], "0a", "00000001",
+      "0000000000000005", "0b", "03", "22", "00"),
     step(.end(.done), "04", "0b"),
     step(.inquiry(mark.partition), "05", "0003"),
     step(

@@ -241,6 +241,17 @@ import Testing
     #expect(((try? Request(decoding: bytes)) != nil) == (records * partitions > 0))
   }
 
+  @Test func aScanOfOnePartitionKeepsItsMergedPage() throws {
+    var scan = Self.sharedScan
+    scan.otherPartitions = []
+    scan.mergedPage = MergedPage(records: 100, partitions: 32)
+    let bytes = Self.bytes { Request(.read(.scan(scan))).encode(into: &$0) }
+    guard case .read(let decoded) = try Request(decoding: bytes).body else {
+      throw WireError.invalid("scan")
+    }
+    #expect(decoded == .scan(scan))
+  }
+
   @Test(arguments: [false, true], [false, true])
   func onlyTheKeysOfOnePartitionAreCounted(keysOnly: Bool, isShared: Bool) throws {
     var scan = Self.sharedScan

@@ -260,7 +260,7 @@ import Testing
 
         Partitions: 1 moving and 2 queued, 3.0 GiB in total; the moves take about 2 m 0
         s at the current rate.
-        Limits: 4 partitions at once, 50.0 MiB/s per node.
+        Limits: 4 partitions at once, 50.0 MiB/s per node unless the cluster is idle.
 
         """)
     #expect(

@@ -49,7 +49,7 @@ extension FuzzTarget {
     let bodies: [GossipMessage.Body] = [
       .ping(sequence: 1, target: NodeID(1), directoryID: 1), .nack(sequence: 1), .updates,
       .pingRequest(sequence: 1, target: NodeID(3), directoryID: 1), .exchange(isResponse: false),
-      .ack(sequence: 1, GossipMessage.Vitals(wallMilliseconds: 8, load: 9)),
+      .ack(sequence: 1, GossipMessage.Vitals(wallMilliseconds: 8, load: 9, isIdle: true)),
     ]
     return bodies.map {
       GossipMessage(clusterID: 7, from: NodeID(2), directoryID: 1, body: $0, updates: updates)

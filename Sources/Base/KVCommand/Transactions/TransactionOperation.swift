@@ -26,6 +26,11 @@ package enum TransactionOperation: Hashable, Sendable {
     }
   }
 
+  /// Whether the effect and the result are the same whatever the key's record is.
+  fileprivate var isBlindPut: Bool {
+    if case .mutate(_, let mutation, .standard) = self { !mutation.needsRecord } else { false }
+  }
+
   /// Encoding: u8 kind, from 1 in the order of the cases, and the associated values. The limit is a
   /// u32, the mutation starts with its kind, and a u8 tells whether a member follows.
   func encode(into writer: inout ByteWriter) {
@@ -92,4 +97,10 @@ package enum TransactionOperation: Hashable, Sendable {
     case let kind: throw .unknownValue(what: "transaction operation", value: UInt64(kind))
     }
   }
+}
+
+extension [TransactionOperation] {
+  /// The position from which a branch has only puts that need no record. An earlier put needs its
+  /// record, because a later delete or range depends on whether the store has the key.
+  package var firstBlindPut: Int { (lastIndex { !$0.isBlindPut } ?? -1) + 1 }
 }

@@ -20,6 +20,8 @@ package enum TwoPhaseLimits {
   /// The largest such size with which a log entry or an idempotency key keeps the results. It has
   /// room for the results of a whole branch of writes.
   package static var storedResultBytes: Int { 8 << 10 }
+  /// Maximum number of other runs that one decision ends. Further ones need another entry.
+  package static var carriedEnds: Int { 16 }
   /// How long a request waits for a lock, and a coordinator for a vote. The request then fails as
   /// overloaded and not started, so its client repeats it. A slow network lengthens a vote's wait.
   package static var wait: TimeAmount { .seconds(2) }

@@ -33,6 +33,10 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   /// Whether a prepare is sent together with the others, so that it must not wait for a lock. No
   /// log stores it.
   package var isParallel: Bool = false
+  /// Only a decision has them, from `ClusterVersion.sixth` on. They apply even if it does not.
+  package var ends: [RunEnd] = []
+
+  private static var endsMarker: UInt8 { 10 }
 
   package init(_ run: RunID, in keyspace: KeyspaceID, _ step: Step) {
     self.run = run
@@ -53,10 +57,14 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   }
 
   /// Encoding: the run, u32 keyspace, u8 kind from 1 in the order of the cases, and the associated
-  /// values.
+  /// values. Any ends precede the kind, as u8 10 and a list with a u32 count.
   func encode(into writer: inout ByteWriter) {
     run.encode(into: &writer)
     writer.append(keyspace.rawValue)
+    if !ends.isEmpty {
+      writer.append(Self.endsMarker)
+      writer.append(list: ends) { $0.encode(into: &$1) }
+    }
     switch step {
     case .prepare(let part, let isReadOnly):
       writer.append(UInt8(1))
@@ -111,7 +119,13 @@ package struct TwoPhaseMessage: Hashable, Sendable {
   init(from reader: inout ByteReader) throws(WireError) {
     run = try RunID(from: &reader)
     keyspace = KeyspaceID(try reader.read(UInt32.self))
-    switch try reader.read(UInt8.self) {
+    var kind: UInt8 = try reader.read()
+    if kind == Self.endsMarker {
+      ends = try reader.readList(limit: TwoPhaseLimits.carriedEnds, RunEnd.init(from:))
+      kind = try reader.read()
+      guard !ends.isEmpty, kind == 3 else { throw .invalid("ends of transactions") }
+    }
+    switch kind {
     case 1: step = .prepare(try Transaction(from: &reader), isReadOnly: try reader.readBool())
     case 2: step = .finish(try RunCommit.decode(from: &reader))
     case 3: step = .decide(try CommandResult(from: &reader), try RunCommit.decode(from: &reader))
@@ -126,7 +140,7 @@ package struct TwoPhaseMessage: Hashable, Sendable {
     case 9:
       let mark = try PartitionMark(from: &reader)
       step = .finished(mark, version: LogIndex(try reader.read(UInt64.self)))
-    case let kind: throw .unknownValue(what: "step of a transaction", value: UInt64(kind))
+    default: throw .unknownValue(what: "step of a transaction", value: UInt64(kind))
     }
   }
 }

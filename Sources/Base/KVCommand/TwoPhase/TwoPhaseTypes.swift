@@ -25,6 +25,29 @@ package struct RunID: Hashable, Sendable, CustomStringConvertible {
   }
 }
 
+/// The last step of a run, when the decision of another run of its coordinator carries it.
+package struct RunEnd: Hashable, Sendable {
+  /// See `RunID.number`.
+  package let number: LogIndex
+  package let result: CommandResult
+
+  package init(_ number: LogIndex, result: CommandResult) {
+    self.number = number
+    self.result = result
+  }
+
+  /// Encoding: u64 number, and the result.
+  func encode(into writer: inout ByteWriter) {
+    writer.append(number.rawValue)
+    result.encode(into: &writer)
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    number = LogIndex(try reader.read(UInt64.self))
+    result = try CommandResult(from: &reader)
+  }
+}
+
 /// Names an entry of a partition by its log index or by its version.
 package struct PartitionMark: Hashable, Sendable {
   package let partition: PartitionID

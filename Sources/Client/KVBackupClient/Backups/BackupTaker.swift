@@ -18,8 +18,7 @@ package struct BackupTaker {
   private static let slotInterval: TimeAmount = .seconds(30)
   private static let slotAttempts: Int = 20
 
-  /// In bytes per second. Zero means no limit.
-  package var rate = 0
+  package var rate: ReadRate = .fixed(bytesPerSecond: 0)
   /// Whether to ignore the holders and the missing replicas. See `BackupCut.apSources`.
   package var allowsGap = false
   private let host: any OperatorHost

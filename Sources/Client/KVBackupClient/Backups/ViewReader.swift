@@ -4,6 +4,16 @@ package import KVLeaderless
 package import KVState
 internal import KVWire
 
+/// The limit on a backup's reads.
+package enum ReadRate: Sendable {
+  /// Zero means no limit.
+  case fixed(bytesPerSecond: Int)
+  /// `least`, or the node's transfer rate if that is higher, as it is on an idle cluster.
+  case automatic
+
+  package static var least: Int { 64 << 20 }
+}
+
 /// Reads the pages of a backup attempt's views, at a limited rate.
 package struct ViewReader {
   /// A node did not deliver a page. Another replica's view may do instead.
@@ -28,11 +38,12 @@ package struct ViewReader {
   let host: any OperatorHost
   let options: CallOptions
   let attempt: UInt64
-  /// In bytes per second. Zero means no limit.
-  let rate: Int
+  let rate: ReadRate
   var nextRead = Instant.zero
   /// The nodes that get `busyTimeout`. Any other may have a hung disk, and can be replaced.
   var indispensable: Set<NodeID> = []
+  /// The transfer rate that a node has last reported, and the time at which to ask again.
+  var transfers: (bytesPerSecond: Int, until: Instant) = (0, .zero)
 
   package mutating func read(
     _ group: GroupID, _ plane: Plane, on node: NodeID, from start: KeyName?
@@ -47,6 +58,7 @@ package struct ViewReader {
       indispensable.contains(node) ? max(options.timeout, Self.busyTimeout) : options.timeout
     switch await host.perform(.backup(node, request), options) {
     case .backup(.page(let state, let rows, let next)):
+      let rate: Int = await bytesPerSecond(on: node)
       if rate > 0 {
         nextRead = began + TimeAmount(nanoseconds: UInt64(rows.count * 1_000_000_000 / rate))
       }
@@ -57,5 +69,17 @@ package struct ViewReader {
       throw Unavailable(node: node, reason: failure.message, lacksView: true)
     case let outcome: throw Unavailable(node: node, reason: outcome.problem)
     }
+  }
+
+  private mutating func bytesPerSecond(on node: NodeID) async -> Int {
+    if case .fixed(let limit) = rate { return limit }
+    if host.now.instant >= transfers.until {
+      var reported: UInt64 = 0
+      if case .status(let report) = await host.perform(.status(node), options) {
+        reported = report.replicas.bytesPerSecond
+      }
+      transfers = (Int(clamping: reported), host.now.instant + .milliseconds(500))
+    }
+    return max(ReadRate.least, transfers.bytesPerSecond)
   }
 }

@@ -49,7 +49,10 @@ extension Call {
       encode(.multiGet(keyspace: keyspace, keys: keys), &request, into: &writer)
     case .page(var scan, let partition):
       // Another node may lead other partitions, and only a single page waits for an expiry.
-      if attempts.count > 1, holder == nil { scan.otherPartitions = [] }
+      if attempts.count > 1, holder == nil {
+        scan.otherPartitions = []
+        scan.mergedPage = nil
+      }
       request.group = GroupID(UInt32(partition + 1))
       encode(.scan(scan), &request, into: &writer)
     case .endSession(let client, let group):

@@ -11,18 +11,22 @@ protocol ScanElement: Sendable {
   /// Whether the element is returned to the caller. `false` for a key that has no value. Such a key
   /// only tells the scan where to continue in its partition.
   var isShown: Bool { get }
+  /// Whether a node combines the requests of several partitions by itself.
+  static var isCombinedByNode: Bool { get }
   static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead
 }
 
 extension ScannedRecord: ScanElement {
   var size: Int { key.count + record.value.count }
   var isShown: Bool { !isBoundary }
+  static var isCombinedByNode: Bool { false }
   static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead { .records(merge) }
 }
 
 extension FoundKey: ScanElement {
   var size: Int { found.values.reduce(key.count) { $0 + ($1.value?.count ?? 0) } }
   var isShown: Bool { !found.values.isEmpty }
+  static var isCombinedByNode: Bool { true }
   static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead { .keys(merge) }
 }
 
@@ -127,15 +131,17 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     cursors[partition].isInFlight = true
     let last = cursors[partition].lastKey
     let bound = query.descending ? last : last.flatMap(KeyOrder.successor)
+    let page = MergedPage(records: query.limit, partitions: cursors.count)
     let limit: Int =
       last == nil
-      ? MergedPage(records: query.limit, partitions: cursors.count).share(of: 1)
+      ? page.share(of: 1)
       : max(requestLimit, isFirstPage ? 0 : cursors[partition].readAheadLimit)
     var command = ScanCommand(
       keyspace: keyspace, from: query.descending ? from : bound ?? from,
       to: query.descending ? bound ?? to : to, descending: query.descending,
       keysOnly: query.keysOnly, limit: limit)
     command.isCounted = query.isCounted
+    if Element.isCombinedByNode, last == nil, cursors.count > 1 { command.mergedPage = page }
     return (firstPartition + partition, command)
   }
 

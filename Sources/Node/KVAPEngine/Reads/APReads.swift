@@ -53,7 +53,7 @@ struct APReads: Sendable {
     let now = shared.now.instant
     let quorum = ReadQuorum(
       needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: now)
-    let client = caller.readingClient(until: request.deadline, isHeld: quorum.needed > 1)
+    var client = caller.readingClient(until: request.deadline, isHeld: quorum.needed > 1)
     switch request.body {
     case .write, .repair: break
     case .read(let name):
@@ -69,7 +69,8 @@ struct APReads: Sendable {
         guard let (query, purpose) = next else { break }
         local.submit(query, for: purpose, of: client, using: &shared, into: &outputs)
       }
-    case .scan(let range, let keysOnly):
+    case .scan(let range, let keysOnly, let merged):
+      client?.mergedPage = merged
       let scan = scans.insert(
         ScanOperation(
           request: request, range: range, keysOnly: keysOnly, quorum: quorum, caller: caller))
@@ -129,6 +130,9 @@ struct APReads: Sendable {
     }
     finish(number, on: &local, using: &shared, given: status, into: &outputs)
   }
+
+  /// See `ScanOperation.end(at:)`.
+  mutating func end(scan number: UInt64, at boundary: Bytes) { scans[number]?.end(at: boundary) }
 
   /// Handles a replica's page of a scan and returns the requests to send next.
   mutating func add(

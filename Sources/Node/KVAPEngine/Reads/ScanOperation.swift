@@ -49,12 +49,14 @@ struct ScanOperation: Sendable {
   private static let repairTimeout = TimeAmount.milliseconds(100)
 
   let request: APRequest
-  let range: RecordRange
+  private(set) var range: RecordRange
   let keysOnly: Bool
   let quorum: ReadQuorum
   let caller: Requester
   private var pages: [Page] = []
   private var merged: MergedPage?
+  /// The key at which the range was ended early. It usually belongs to another partition.
+  private var boundary: Bytes?
   private var holders: [ReplicaID] = []
   private var repairs: [Repair] = []
   /// The other replicas that were queried. The timeout is longer than for a single-key read,
@@ -77,6 +79,13 @@ struct ScanOperation: Sendable {
   private var needed: Int { quorum.needed }
   var responders: [ReplicaID] { pages.map(\.replica) }
   var hasFirstAskedResponded: Bool { pages.contains { $0.replica == queried.first } }
+
+  /// Ends the range with `key`, as the local page does. It must precede that page, so that the
+  /// other replicas are asked for no more.
+  mutating func end(at key: Bytes) {
+    boundary = key
+    if range.descending { range.from = key } else { range.to = KeyOrder.successor(of: key) }
+  }
 
   mutating func add(_ page: Page) {
     guard !pages.contains(where: { $0.replica == page.replica }) else { return }
@@ -213,8 +222,10 @@ struct ScanOperation: Sendable {
       }
       if !values.values.isEmpty { all.found.append(FoundKey(key: name.key, found: values)) }
     }
-    if all.more, let last, all.found.last?.key != last.key {
-      all.found.append(FoundKey(key: last.key, found: FoundValues(values: [], context: Bytes())))
+    guard let end: Bytes = all.more ? last?.key : boundary else { return all }
+    all.more = true
+    if all.found.last?.key != end {
+      all.found.append(FoundKey(key: end, found: FoundValues(values: [], context: Bytes())))
     }
     return all
   }

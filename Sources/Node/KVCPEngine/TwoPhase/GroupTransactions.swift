@@ -135,8 +135,11 @@ struct GroupTransactions: Sendable {
     unapplied.removeAll { $0.index <= applied }
     guard !unapplied.contains(where: { $0.run == entry.run }) else { return }
     let write = PendingWrite(.twoPhase(entry), usesReserve: true, now: turn.now)
-    if let index = writes.propose(write, to: &replica, in: &turn).index {
-      unapplied.append((entry.run, index))
+    guard let index = writes.propose(write, to: &replica, in: &turn).index else { return }
+    unapplied.append((entry.run, index))
+    switch entry.step {
+    case .decide, .finish: writes.locks.releaseProposed(for: entry.run)
+    default: break
     }
   }
 
@@ -222,7 +225,7 @@ struct GroupTransactions: Sendable {
         writes.submit(step, to: &replica, in: &turn, &outputs)
       }
     }
-    driver.sendDue(in: &turn)
+    driver.sendDue(hasWaiters: writes.waiting.has(.lock), in: &turn)
     for lock in writes.locks.takeInquiries(now: now) {
       guard let run = lock.run, let own = replica.group.partition, run.coordinator != own else {
         continue

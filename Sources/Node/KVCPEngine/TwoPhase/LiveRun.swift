@@ -14,8 +14,12 @@ struct LiveRun: Sendable {
     case deciding(RunCommit?, isSent: Bool)
     /// The commit is applied, and these writers have yet to confirm their finish.
     case finishing(RunCommit, [PartitionID])
-    case ending
+    /// A shareable end has not been sent yet, and may join the decision of another run.
+    case ending(isShareable: Bool)
   }
+
+  /// How long a shareable end waits for a decision. A retry of its run is refused meanwhile.
+  private static var endDelay: TimeAmount { .milliseconds(10) }
 
   let stored: TransactionRun
   /// When this leader started or adopted the run.
@@ -138,7 +142,9 @@ struct LiveRun: Sendable {
       result = .transaction(whole)
     }
     phase = .finishing(commit, writers.filter { $0 != entry.partition })
-    if writers.count == 1 { enter(.ending) }
+    // The end of a run with an idempotency key reads a row, so it needs an entry of its own.
+    let isShareable: Bool = tally != nil && tally?.plan.transaction.idempotencyKey == nil
+    if writers.count == 1 { enter(.ending(isShareable: isShareable)) }
   }
 
   /// Handles the applied decision to commit, and releases the parts that only read.
@@ -165,8 +171,28 @@ struct LiveRun: Sendable {
 
   // MARK: Outputs
 
-  /// `pauseEnd` is the time until which no run may commit.
-  mutating func sendDue(pauseEnd: Instant, in turn: inout CPTurn) {
+  /// Whether `sendDue` will send the decision.
+  func isDeciding(pauseEnd: Instant, now: Instant) -> Bool {
+    guard case .deciding(let commit, let isSent) = phase else { return false }
+    return commit == nil || isSent || now >= pauseEnd
+  }
+
+  /// Delays a shareable end that has just become due.
+  mutating func awaitOtherDecision(now: Instant) {
+    guard case .ending(isShareable: true) = phase, sendAt == .zero else { return }
+    sendAt = now + Self.endDelay
+  }
+
+  /// Returns a shareable end. If its carrier is lost, the run repeats it as an entry of its own.
+  mutating func takeEnd(in turn: inout CPTurn) -> RunEnd? {
+    guard case .ending(isShareable: true) = phase else { return nil }
+    phase = .ending(isShareable: false)
+    sendAt = Self.resendTime(in: &turn)
+    return RunEnd(stored.id.number, result: storedResult)
+  }
+
+  /// `pauseEnd` is the time until which no run may commit. `ends` requires `isDeciding`.
+  mutating func sendDue(pauseEnd: Instant, carrying ends: [RunEnd], in turn: inout CPTurn) {
     let now = turn.now.instant
     // The prepare, its commit and the vote may each wait for a slow link.
     let travel: TimeAmount = turn.status.peers.network.delay * 3
@@ -182,13 +208,17 @@ struct LiveRun: Sendable {
       for partition in voters {
         send(.prepare(plan.part(in: partition), isReadOnly: isReadOnly), to: partition, in: &turn)
       }
-    case .deciding(.some, isSent: false) where now < pauseEnd: sendAt = pauseEnd
+    case .deciding where !isDeciding(pauseEnd: pauseEnd, now: now): sendAt = pauseEnd
     case .deciding(let commit, _):
       phase = .deciding(commit, isSent: true)
-      send(.decide(storedResult, commit), to: stored.id.coordinator, in: &turn)
+      var decision = TwoPhaseMessage(stored.id, in: stored.keyspace, .decide(storedResult, commit))
+      decision.ends = ends
+      turn.shared.send(decision, to: stored.id.coordinator)
     case .finishing(let commit, let writers):
       for partition in writers { send(.finish(commit), to: partition, in: &turn) }
-    case .ending: send(.end(storedResult), to: stored.id.coordinator, in: &turn)
+    case .ending:
+      phase = .ending(isShareable: false)
+      send(.end(storedResult), to: stored.id.coordinator, in: &turn)
     }
   }
 

@@ -54,7 +54,9 @@ struct LockQueue: Sendable {
   mutating func blocks(_ claim: LockTable.Claim, given locks: borrowing LockTable) -> Bool {
     followHolds(of: locks)
     let earlier: Int = claim.request.takesLocks ? entries.count : 0
-    if blocker(of: claim.keys, behind: earlier, given: locks) != nil { return true }
+    guard blocker(of: claim.request, claim.keys, behind: earlier, given: locks) == nil else {
+      return true
+    }
     return locks.delays(claim.request, keys: claim.keys, arrival: claim.times.arrival)
   }
 
@@ -72,16 +74,17 @@ struct LockQueue: Sendable {
   }
 
   private func blocker(
-    of keys: Footprint, behind count: Int, isPartOfRead: Bool = false,
+    of request: Waiter.Request, _ keys: Footprint, behind count: Int,
     given locks: borrowing LockTable
   ) -> Blocker? {
+    let isPartOfRead: Bool = request.isPartOfRead
     func blocks(_ entry: Entry) -> Bool {
       !entry.isPartOfRead && (isPartOfRead || !entry.isHeld) && entry.keys.conflicts(with: keys)
     }
     if let at = (0..<count).last(where: { blocks(entries[$0]) }) {
       return .waiter(entries[at].ticket)
     }
-    return locks.blocker(of: keys).map(Blocker.lock)
+    return locks.blocker(of: keys, isEntry: request.isEntry).map(Blocker.lock)
   }
 
   private func isStillBlocked(at position: Int, given locks: borrowing LockTable) -> Bool {
@@ -115,10 +118,11 @@ struct LockQueue: Sendable {
         !isStillBlocked(at: cursor, given: locks)
       {
         let keys = entries[cursor].keys
-        let isPart: Bool = entries[cursor].isPartOfRead
-        let earlier: Int = takingLocks || isPart ? cursor : 0
-        guard let found = blocker(of: keys, behind: earlier, isPartOfRead: isPart, given: locks)
-        else { return (remove(at: cursor), keys) }
+        let request: Waiter.Request = entries[cursor].waiter.request
+        let earlier: Int = takingLocks || request.isPartOfRead ? cursor : 0
+        guard let found = blocker(of: request, keys, behind: earlier, given: locks) else {
+          return (remove(at: cursor), keys)
+        }
         entries[cursor].blocker = found
       }
       cursor += 1

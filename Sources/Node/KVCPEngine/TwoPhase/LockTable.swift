@@ -9,7 +9,7 @@ internal import KVState
 /// they would refuse. The requests that wait for it are in the `LockQueue`.
 struct LockTable: Sendable {
   struct Lock: Sendable {
-    fileprivate let ticket: UInt64
+    fileprivate var ticket: UInt64
     /// `nil` until the run's first entry is applied.
     let run: RunID?
     let keys: Footprint
@@ -20,6 +20,8 @@ struct LockTable: Sendable {
     /// When the lock was taken, or when the proposed request arrived.
     let since: Instant
     fileprivate var inquiryAt = Instant.distantFuture
+    /// Whether the entry that releases the lock is in the log.
+    fileprivate var isEnding: Bool = false
 
     var isTaken: Bool { claim == nil }
   }
@@ -63,8 +65,11 @@ struct LockTable: Sendable {
   func lock(of run: RunID) -> Lock? { all.first { $0.run == run } }
   func claim(at index: LogIndex) -> Claim? { all.first { $0.proposedAt == index }?.claim }
 
-  /// Returns the ticket of the newest lock that conflicts with the keys.
-  func blocker(of keys: Footprint) -> UInt64? { all.last { $0.keys.conflicts(with: keys) }?.ticket }
+  /// Returns the ticket of the newest lock that conflicts with the keys. A request that `isEntry`
+  /// follows the release of an ending lock in the log, and can share its sync.
+  func blocker(of keys: Footprint, isEntry: Bool) -> UInt64? {
+    all.last { !(isEntry && $0.isEnding) && $0.keys.conflicts(with: keys) }?.ticket
+  }
 
   private mutating func takeTicket() -> UInt64 {
     lastTicket += 1
@@ -103,6 +108,16 @@ struct LockTable: Sendable {
       Lock(
         ticket: takeTicket(), run: run, keys: keys, claim: nil, since: now,
         inquiryAt: now + Self.inquiryInterval))
+  }
+
+  /// Records that the entry which releases the run's lock is in the log. The new ticket makes the
+  /// lock's waiters look again.
+  mutating func releaseProposed(for run: RunID) {
+    guard let at = all.firstIndex(where: { $0.run == run && $0.isTaken }) else { return }
+    tickets.remove(all[at].ticket)
+    let ticket: UInt64 = takeTicket()
+    all[at].ticket = ticket
+    all[at].isEnding = true
   }
 
   mutating func unlock(_ run: RunID) { unlock { $0.run == run } }

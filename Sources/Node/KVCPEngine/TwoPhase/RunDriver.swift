@@ -69,10 +69,26 @@ struct RunDriver: Sendable {
     return true
   }
 
-  mutating func sendDue(in turn: inout CPTurn) {
-    for at in runs.indices where runs[at].sendAt <= turn.now.instant {
-      runs[at].sendDue(pauseEnd: pauseEnd, in: &turn)
+  /// On a busy coordinator, most runs need no entry to end, because a later decision ends them.
+  /// `hasWaiters` is whether requests wait for locks.
+  mutating func sendDue(hasWaiters: Bool, in turn: inout CPTurn) {
+    let now: Instant = turn.now.instant
+    let sharesEnds: Bool = turn.status.clusterVersion >= .sixth && (hasWaiters || runs.count > 1)
+    for at in runs.indices {
+      if sharesEnds { runs[at].awaitOtherDecision(now: now) }
+      guard runs[at].sendAt <= now else { continue }
+      let carries: Bool = sharesEnds && runs[at].isDeciding(pauseEnd: pauseEnd, now: now)
+      let ends: [RunEnd] = carries ? takeEnds(in: &turn) : []
+      runs[at].sendDue(pauseEnd: pauseEnd, carrying: ends, in: &turn)
     }
+  }
+
+  private mutating func takeEnds(in turn: inout CPTurn) -> [RunEnd] {
+    var ends: [RunEnd] = []
+    for at in runs.indices where ends.count < TwoPhaseLimits.carriedEnds {
+      if let end: RunEnd = runs[at].takeEnd(in: &turn) { ends.append(end) }
+    }
+    return ends
   }
 
   mutating func failAll(with failure: Failure, _ outputs: inout NodeOutputs) {

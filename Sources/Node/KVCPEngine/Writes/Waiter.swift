@@ -95,6 +95,8 @@ struct Waiter: Sendable {
     var run: RunID? { if case .prepare(let message) = self { message.run } else { nil } }
     var takesLocks: Bool { run != nil || write?.kind == .begin }
     var isPartOfRead: Bool { if case .part = self { true } else { false } }
+    /// Whether the request reads the state only when its log entry is applied.
+    var isEntry: Bool { run != nil || write != nil }
     var isSagaEntry: Bool { write?.kind == .saga }
 
     var caller: Caller? {

@@ -74,6 +74,7 @@ struct PeerDirectory: Sendable {
   }
 
   var nodes: [NodeID] { peers.map(\.node) }
+  func allSatisfy(_ holds: (NodeID) -> Bool) -> Bool { peers.allSatisfy { holds($0.node) } }
   var etcdURLs: [(NodeID, EtcdURL)] {
     peers.flatMap { peer in peer.etcdURLs.map { (peer.node, $0) } }
   }

@@ -13,6 +13,8 @@ internal import KVNodeContract
 /// Neither factor applies while a transfer is urgent (`CatchUpDemand`). The load also stops
 /// reducing the rate while a move is overdue, because a move freezes its partition's ap stable time
 /// and delays the next moves. The rate never drops to zero.
+///
+/// The default limit only protects clients, so an idle cluster may exceed it.
 struct TransferRate: Sendable {
   /// A tick counts as delayed if it or a log write is late by more than this, because clients see
   /// the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
@@ -32,6 +34,8 @@ struct TransferRate: Sendable {
 
   private(set) var bytesPerSecond = MapLimits.transferBytesPerSecond
   var isUrgent: Bool = false
+  /// Whether all nodes are idle, and the operator has set no limit.
+  var mayExceedLimit: Bool = false
   private var lastTick: Instant?
   /// Moving averages, from 0 to 1.
   private var load = 0.0
@@ -65,12 +69,17 @@ struct TransferRate: Sendable {
     delayedShare += ((isDelayed ? 1 : 0) - delayedShare) / Self.averagedTicks
     let isOverdue = moves.contains { now - $0.since >= HostLimits.throttledMoveTime }
     let lightness = isOverdue ? 1 : Self.lightLoad / max(Self.lightLoad, load)
-    let share = isUrgent ? 1 : lightness * lightness * (1 - delayedShare / Self.saturatedShare)
+    let promptness: Double = 1 - delayedShare / Self.saturatedShare
+    let share = isUrgent ? 1 : lightness * lightness * promptness
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.
     let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 10)
     let wanted = isUnderPressure ? 0 : Int((Double(limit) * share).rounded())
     bytesPerSecond = min(limit, max(lowest, wanted))
+    if mayExceedLimit, !isUnderPressure {
+      let idle = Int(Double(HostLimits.idleTransferBytesPerSecond) * promptness)
+      bytesPerSecond = max(limit, idle)
+    }
     return bytesPerSecond / Self.ticksPerSecond
   }
 }

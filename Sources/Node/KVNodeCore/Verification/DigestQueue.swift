@@ -85,8 +85,9 @@ struct DigestQueue: Sendable {
     readNext(&outputs)
   }
 
-  /// `transferBytes` is this tick's budget for replica transfers, or `nil` if no replica moves.
-  mutating func tick(transferBytes: Int?, now: Instant, _ outputs: inout NodeOutputs) {
+  /// `transferBytes` is this tick's budget for replica transfers, which is high on an idle cluster.
+  mutating func tick(transferBytes: Int, isMoving: Bool, now: Instant, _ outputs: inout NodeOutputs)
+  {
     for view in views where now >= view.expiresAt {
       outputs.digests.append(.close(view.group, view.index))
     }
@@ -94,11 +95,13 @@ struct DigestQueue: Sendable {
     if now < urgentUntil {
       for at in views.indices { views[at].delaysReclaiming = true }
     }
+    let isUrgent: Bool = views.contains(where: \.isUrgent)
     let rate =
-      views.contains(where: \.isUrgent)
+      isUrgent
       ? VerificationLimits.urgentBytesPerSecond : VerificationLimits.backgroundBytesPerSecond
     var perTick = share.of(rate) * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
-    if let transferBytes { perTick = min(perTick, transferBytes * VerificationLimits.moveSpeedup) }
+    if isUrgent { perTick = max(perTick, transferBytes) }
+    if isMoving { perTick = min(perTick, transferBytes * VerificationLimits.moveSpeedup) }
     credit = min(credit + perTick, perTick)
     stepBytes = min(perTick * VerificationLimits.ticksPerStep, VerificationLimits.stepBytes)
     readNext(&outputs)

@@ -3,7 +3,8 @@ internal import KVBase
 /// The limits of state comparisons.
 enum VerificationLimits {
   /// Maximum bytes of state that a node reads per second for background comparisons, and while an
-  /// operator or a replica move waits for a comparison. Further reads wait.
+  /// operator or a replica move waits for a comparison. Further reads wait. The second rate rises
+  /// to the transfer rate if that is higher.
   static let backgroundBytesPerSecond = 8 << 20
   static let urgentBytesPerSecond = 128 << 20
   /// While replicas move, a node reads at most this multiple of its transfer rate. Comparisons then

@@ -168,7 +168,8 @@ struct Verifier: Sendable {
     guard !digests.isEmpty else { return }
     let isMoving = map.replicaSets.contains { $0.move != nil }
     digests.share = turn.status.bulkShare
-    digests.tick(transferBytes: isMoving ? transferBytesPerTick : nil, now: now.instant, &outputs)
+    digests.tick(
+      transferBytes: transferBytesPerTick, isMoving: isMoving, now: now.instant, &outputs)
   }
 
   /// Divides the interval into one time slot per group. The slots follow the wall clock, so the

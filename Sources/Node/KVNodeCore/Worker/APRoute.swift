@@ -53,7 +53,7 @@ struct APRoute: Sendable {
       let range = RecordRange(
         keyspace.id, from: scan.from, to: scan.to, descending: scan.descending,
         limit: scan.limit)
-      body = .scan(range, keysOnly: scan.keysOnly)
+      body = .scan(range, keysOnly: scan.keysOnly, merged: scan.mergedPage)
     case .pending(let plain):
       return read(keyspace, plain, request, partition: partition, now: now)
     case .transaction, .history: return .refused(RequestRouter.needsCP("transactions", keyspace))

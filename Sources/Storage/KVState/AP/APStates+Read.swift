@@ -23,26 +23,16 @@ extension APStates {
     return try APView(partition, view, limits).run(query)
   }
 
-  /// Reads short pages with one view and one iterator, which cost more than such a page. Once the
-  /// pages have `Limits.pageBytes` together, it omits the remaining ones. It may block on file I/O.
-  package func read(
-    shortPages pages: [(partition: PartitionID, query: APQuery)],
-    until cancellation: ReadCancellation?
-  ) throws(StorageError) -> [APQueryResponse] {
+  /// Reads `ShortPages` with one view and one iterator, which cost more than such a page. It may
+  /// block on file I/O.
+  package func read(_ pages: [ShortPage], until cancellation: ReadCancellation?)
+    throws(StorageError) -> [APQueryResponse]
+  {
     // One more row shows whether a page is the last.
-    let rows: Int = 1 + (pages.first?.query.shortPageLimit ?? 0)
+    let rows: Int = 1 + (pages.first?.range.limit ?? 0)
     let view = try store.makeView(forScansOf: rows, fillsCache: true)
     if let cancellation { view.observe(cancellation) }
-    var responses: [APQueryResponse] = []
-    var bytes: Int = 0
-    for (partition, query) in pages where bytes < Limits.pageBytes {
-      let response: APQueryResponse = try APView(partition, view, limits).run(query)
-      if case .page(let records, _) = response.result {
-        bytes += records.reduce(0) { $0 + $1.size }
-      }
-      responses.append(response)
-    }
-    return responses
+    return try ShortPages.read(pages, in: view, limits)
   }
 
   /// Fast path that reads one record without a store view, which would cost more than the read. The
@@ -143,7 +133,8 @@ struct APView<View: StateView> {
   private func records(_ names: [KeyName]) throws(StorageError) -> APQueryResult {
     var records: [KeyedRecord] = []
     var bytes = 0
-    let scanned: [Bytes?] = try scanWhileDense(names)
+    let rows: [Bytes] = names.map { key.record($0.keyspace, $0.key) }
+    let scanned: [Bytes?] = try DenseRows.scan(rows, bytes: limits.apPageBytes) { view }
     for (at, name) in names.enumerated() where !dropped.contains(name.keyspace) {
       let found: APRecord? = try find(name, known: at < scanned.count ? scanned[at] : nil)
       guard let record = found.map({ KeyedRecord(name, $0) }) else { continue }
@@ -154,27 +145,6 @@ struct APView<View: StateView> {
       records.append(record)
     }
     return .records(records, of: names.count)
-  }
-
-  /// Returns the stored rows of the first names, or `nil` for those that the scan has not met. The
-  /// hints of a long absence are close together, and a scan's step costs much less than a lookup.
-  private func scanWhileDense(_ names: [KeyName]) throws(StorageError) -> [Bytes?] {
-    let rows: [Bytes] = names.map { key.record($0.keyspace, $0.key) }
-    guard rows.count > StateLimits.scanStepsPerLookup, rows[0] < rows[rows.count - 1] else {
-      return []
-    }
-    var found: [Bytes?] = []
-    var steps: Int = 0
-    var bytes: Int = 0
-    // The last name is looked up, because the end of a scan is exclusive.
-    try view.scan(from: rows[0], to: rows[rows.count - 1], descending: false) { row, stored in
-      while rows[found.count] < row { found.append(nil) }
-      if rows[found.count] == row { found.append(stored.detached()) }
-      steps += 1
-      bytes += stored.count
-      return steps <= StateLimits.scanStepsPerLookup * found.count && bytes < limits.apPageBytes
-    }
-    return found
   }
 
   private func page(_ range: RecordRange) throws(StorageError) -> APQueryResult {

@@ -19,9 +19,17 @@ struct BatchWrites {
     var entry: Int
   }
 
+  private struct Write {
+    /// `nil` if the key was deleted.
+    var record: Record?
+    /// The number of unindexed writes that the batch had before this one.
+    var order: Int
+  }
+
   private var unindexed: [(position: Position, version: LogIndex)] = []
-  /// The latest write to each key. A `nil` value means that the key was deleted.
-  private var latest: [Target: Record?] = [:]
+  /// The number of writes that have been moved from `unindexed` to `latest`.
+  private var indexed: Int = 0
+  private var latest: [Target: Write] = [:]
 
   /// Clears the writes and releases the buffers that they reference.
   mutating func removeAll() {
@@ -36,7 +44,8 @@ struct BatchWrites {
 
   /// Records a write under its key. A `nil` record means a delete.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
-    latest[Target(group: group, keyspace: keyspace, key: key)] = .some(record)
+    latest[Target(group: group, keyspace: keyspace, key: key)] = Write(
+      record: record, order: indexed + unindexed.count)
   }
 
   /// Returns this batch's latest write to a key: `.some(nil)` for a delete, or `.none` if the batch
@@ -47,11 +56,12 @@ struct BatchWrites {
     if !unindexed.isEmpty {
       for (position, version) in unindexed {
         try indexWrite(requests[position.request], position.entry, version)
+        indexed += 1
       }
       unindexed.removeAll(keepingCapacity: true)
     }
     guard !latest.isEmpty else { return .none }
-    return latest[Target(group: group, keyspace: keyspace, key: key)]
+    return latest[Target(group: group, keyspace: keyspace, key: key)].map { $0.record }
   }
 
   private mutating func indexWrite(
@@ -69,11 +79,14 @@ struct BatchWrites {
       preconditionFailure(
         "invalid apply batch: log entry \(entry.index) is listed as a write but is not a mutation")
     }
+    // A later write may have been noted without a lookup, as a transaction's blind put is.
+    let target = Target(group: request.group, keyspace: keyspace, key: key)
+    guard (latest[target]?.order ?? indexed) <= indexed else { return }
     switch mutation.effect(on: nil, at: version).change {
     case .none: break
     case .put(let value):
-      note(request.group, keyspace, key, Record(version: version, value: value))
-    case .delete: note(request.group, keyspace, key, nil)
+      latest[target] = Write(record: Record(version: version, value: value), order: indexed)
+    case .delete: latest[target] = Write(record: nil, order: indexed)
     }
   }
 }

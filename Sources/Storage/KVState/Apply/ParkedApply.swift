@@ -49,7 +49,7 @@ package struct ParkedApply: Sendable {
         lookups = [ApplyLookup(row: row, evaluation: evaluation)]
         return
       }
-      for name in decoded?.recordsNamed ?? [] {
+      for name in decoded?.recordsNamed(in: state) ?? [] {
         lookups.append(ApplyLookup(row: key.record(name.keyspace, name.key)))
       }
     }
@@ -128,8 +128,13 @@ extension StateMachines {
   package func lookUp(_ keys: ArraySlice<Bytes>) throws(StorageError) -> LookedUpRecords {
     var found = LookedUpRecords()
     var bytes = 0
-    for key in keys {
-      switch try store.get(key, tier: .all) {
+    let scanned: [Bytes?] = try DenseRows.scan(Array(keys), bytes: StateLimits.applyLookupBytes) {
+      () throws(StorageError) in try store.makeView(forScansOf: keys.count, fillsCache: true)
+    }
+    for (at, key) in keys.enumerated() {
+      let known: StateLookup? = at < scanned.count ? scanned[at].map { .value($0) } ?? .absent : nil
+      let lookup: StateLookup = if let known { known } else { try store.get(key, tier: .all) }
+      switch lookup {
       case .value(let stored):
         found.set(key, to: stored)
         bytes += stored.count

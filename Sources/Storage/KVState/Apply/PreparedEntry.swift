@@ -57,7 +57,7 @@ struct DecodedEntry {
   }
 
   /// The records that the command names, which are worth reading in advance.
-  var recordsNamed: [KeyName] {
+  func recordsNamed(in state: GroupState) -> [KeyName] {
     if case .history(let id, let request) = command.body { return request.recordsNamed(in: id) }
     if case .redis(let entry) = command.body {
       return entry.writes.all.filter { !$0.isRow && $0.prior == .unknown }
@@ -67,11 +67,17 @@ struct DecodedEntry {
       return recordNeeded.map { [$0] } ?? []
     }
     let keyspace = transaction.keyspace
-    var names = transaction.comparisons.map { KeyName(keyspace, $0.key) }
+    var names: [KeyName] = []
+    var seen: Set<KeyName> = []
     func add(_ key: Bytes, in keyspace: KeyspaceID) {
-      if !names.contains(KeyName(keyspace, key)) { names.append(KeyName(keyspace, key)) }
+      let name = KeyName(keyspace, key)
+      if seen.insert(name).inserted { names.append(name) }
     }
-    for operation in [transaction.then, transaction.otherwise].joined() {
+    for comparison in transaction.comparisons { add(comparison.key, in: keyspace) }
+    let isBlind: Bool = state.writesBlindly(in: keyspace)
+    let branches: [ArraySlice<TransactionOperation>] = [transaction.then, transaction.otherwise]
+      .map { $0[..<(isBlind ? $0.firstBlindPut : $0.count)] }
+    for operation in branches.joined() {
       switch operation {
       case .get(let key): add(key, in: keyspace)
       case .mutate(let key, _, let lifetime), .setLifetime(let key, let lifetime):
@@ -259,7 +265,16 @@ extension EntryContext {
     if keyspace == nil { context.parts = state.transactions.parts }
     if case .redis = body { context.hasLimits = false }
     if !context.hasLimits || !state.databases.isEmpty { context.databases = state.databases }
-    if let keyspace { context.hasHistory = state.histories[keyspace] != nil }
+    guard let keyspace else { return context }
+    context.hasHistory = state.histories[keyspace] != nil
+    context.writesBlindly = state.writesBlindly(in: keyspace)
     return context
+  }
+}
+
+extension GroupState {
+  /// Whether a transaction's put may replace a record without reading it, as a plain put does.
+  @inline(__always) func writesBlindly(in keyspace: KeyspaceID) -> Bool {
+    progress.version >= .sixth && histories[keyspace] == nil && !databases.contains(keyspace)
   }
 }

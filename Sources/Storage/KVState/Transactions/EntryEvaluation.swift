@@ -26,6 +26,8 @@ struct EntryContext: Sendable {
   var databases: DatabaseTable?
   /// Whether the entry concerns one history keyspace.
   var hasHistory = false
+  /// See `GroupState.writesBlindly`.
+  var writesBlindly: Bool = false
   /// The size of the records that the entry may copy into a history.
   var replacedBytes = HistoryLimits.replacedBytes
   /// `nil` in a read, and if the group's version does not permit an `EntryEffects.remainder`.

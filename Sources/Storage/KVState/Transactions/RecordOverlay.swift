@@ -85,6 +85,12 @@ struct RecordOverlay<Store: StateStore> {
     return try admit(name, stored: try source.record(name.keyspace, name.key))
   }
 
+  /// Like `load`, for a record that will be replaced and never read or deleted. A new slot counts
+  /// as not stored, so an old row in the deadline index stays until it is due.
+  mutating func slot(forBlindPut name: KeyName) -> Int {
+    position(of: name) ?? add(name, stored: nil)
+  }
+
   private mutating func admit(_ name: KeyName, stored: Record?) throws(Interruption) -> Int {
     try countVisit(name.key, stored)
     let at = add(name, stored: stored)
@@ -128,7 +134,9 @@ struct RecordOverlay<Store: StateStore> {
   mutating func overwrite(_ name: KeyName, with record: Record?, _ write: OverlaySlot.Write)
     throws(Interruption)
   {
-    set(add(name, stored: try source.record(name.keyspace, name.key)), to: record, write)
+    let isBlind: Bool = context.writesBlindly && write == .replacement && record?.deadline == 0
+    let stored: Record? = try isBlind ? nil : source.record(name.keyspace, name.key)
+    set(add(name, stored: stored), to: record, write)
   }
 
   /// Returns the key of a record or the keys of a lease, if a prepared transaction has locked one.

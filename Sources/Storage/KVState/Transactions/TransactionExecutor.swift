@@ -13,6 +13,8 @@ struct TransactionExecutor<Store: StateStore> {
   private let respectsLocks: Bool
   private let context: EntryContext
   private var returnedBytes = 0
+  /// Whether the remaining operations are puts that need no record.
+  private var isBlind: Bool = false
 
   /// For a part, `isReadOnly` describes the whole transaction.
   init(_ transaction: Transaction, _ context: EntryContext, isReadOnly: Bool? = nil) {
@@ -34,7 +36,9 @@ struct TransactionExecutor<Store: StateStore> {
     let branch = succeeded ? transaction.then : transaction.otherwise
     var results: [OperationResult] = []
     results.reserveCapacity(branch.count)
+    let firstBlindPut: Int = context.writesBlindly ? branch.firstBlindPut : branch.count
     for operation in branch {
+      isBlind = results.count >= firstBlindPut
       let result = try execute(operation, &overlay)
       if case .mutated(let failure) = result, !failure.isEffective {
         throw .failed(
@@ -102,7 +106,7 @@ struct TransactionExecutor<Store: StateStore> {
     if respectsLocks, let saga = context.intents.lock(on: name) {
       throw .failed(.locked(saga: saga.name))
     }
-    return try overlay.load(name)
+    return try isBlind ? overlay.slot(forBlindPut: name) : overlay.load(name)
   }
 
   private func load(

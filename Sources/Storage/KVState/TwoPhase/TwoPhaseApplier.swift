@@ -26,6 +26,11 @@ enum TwoPhaseApplier {
     _ message: TwoPhaseMessage, _ effects: EntryEffects?, in state: inout GroupState,
     _ records: inout BatchRecords
   ) throws(StorageError) {
+    for ended in message.ends {
+      let id = RunID(coordinator: message.run.coordinator, number: ended.number)
+      guard state.transactions.run(id)?.commit != nil else { continue }
+      end(id, with: ended.result, &state, &records)
+    }
     guard state.transactions.accepts(message) else { return }
     let key = state.key
     switch message.step {

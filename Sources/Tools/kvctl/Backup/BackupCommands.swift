@@ -53,7 +53,7 @@ enum BackupCommands {
         + " upload.",
     ]
   ) { context in
-    let rate = try context.settings.bytes("rate") ?? 0
+    let rate: ReadRate = try BackupLocation.rate(context.settings)
     let location = try BackupLocation(context, isTarget: true)
     let bases = try BackupBases(of: location, context)
     let map: ClusterMap = try await context.client.map(context.baseOptions.core()).map

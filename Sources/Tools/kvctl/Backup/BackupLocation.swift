@@ -17,8 +17,14 @@ struct BackupLocation {
     "the key that encrypts and authenticates the backup, as written by 'openssl rand -hex 32'")
 
   static let rateFlag: Flag = Flag(
-    "rate", value: "BYTES", default: "64MiB", isSetting: false,
-    "maximum bytes per second to read from the nodes, or 0 for no limit")
+    "rate", value: "BYTES", isSetting: false,
+    "maximum bytes per second to read from the nodes, or 0 for no limit. The default is"
+      + " \(ReadRate.least >> 20)MiB, or the nodes' transfer rate if that is higher, as it is while"
+      + " the cluster is idle")
+
+  static func rate(_ settings: Settings) throws(UsageError) -> ReadRate {
+    try settings.bytes(rateFlag.name).map { .fixed(bytesPerSecond: $0) } ?? .automatic
+  }
 
   let argument: String
   /// The location, for messages.

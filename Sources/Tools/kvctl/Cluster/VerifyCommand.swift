@@ -11,6 +11,8 @@ enum VerifyCommand {
   /// The number of comparisons of a group after which a replica without a digest is reported. A
   /// healthy replica misses one if it installs a snapshot or restarts at that moment.
   private static let attempts = 2
+  /// A leader compares one group at a time, so this many keep the leaders of a few nodes busy.
+  private static let groupsAtOnce: Int = 8
   private static let longestPollInterval = Duration.milliseconds(500)
   /// The maximum wait for one comparison. A reply does not show whether the comparison has started,
   /// so the limit must leave time to read a large partition.
@@ -44,9 +46,15 @@ enum VerifyCommand {
     var listing = VerificationListing(at: map.version)
     // A node that has missed one comparison gets no second attempt in the later groups.
     var absent: Set<NodeID> = []
-    for group in groups {
+    var started: [Task<StateComparison, any Error>] = []
+    defer { for task in started { task.cancel() } }
+    for (at, group) in groups.enumerated() {
+      for next in groups[started.count..<min(groups.count, at + groupsAtOnce)] {
+        started.append(
+          Task { [client = context.client] in try await compare(next, client, options) })
+      }
       do {
-        var comparison = try await compare(group, context.client, options)
+        var comparison = try await started[at].value
         for _ in 1..<attempts
         where comparison.differing.isEmpty && !absent.isSuperset(of: comparison.missing.map(\.node))
         {
@@ -65,7 +73,7 @@ enum VerifyCommand {
   private static func compare(
     _ group: GroupID, _ client: Client, _ options: CallOptions
   ) async throws -> StateComparison {
-    try await poll(for: longestWait) { after in
+    try await poll(for: longestWait * groupsAtOnce) { after in
       switch await client.perform(.verify(group, after: after), options) {
       case .verify(let step): return step
       case let outcome: throw KVError(outcome)

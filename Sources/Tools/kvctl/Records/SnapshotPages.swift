@@ -82,7 +82,7 @@ struct SnapshotPages {
         throw error.clientError
       }
     } else {
-      let rate: Int = try settings.bytes("rate") ?? 0
+      let rate: ReadRate = try BackupLocation.rate(settings)
       do {
         try await context.client.operate { host in
           var taker = BackupTaker(host: host, options: context.baseOptions.core())

@@ -77,6 +77,27 @@ import Testing
     #expect(budget(moves: [2, 3], minute: 159) == most)
   }
 
+  @Test(arguments: [false, true]) func onlyAnIdleClusterExceedsTheLimit(isUnderPressure: Bool) {
+    var rate = TransferRate()
+    rate.mayExceedLimit = true
+    let budget = rate.tick(
+      limit: MapLimits.transferBytesPerSecond, oldestWrite: nil, fastestWrite: .zero,
+      isUnderPressure: isUnderPressure, now: .zero)
+    #expect(isUnderPressure ? budget == least : budget > 10 * most)
+  }
+
+  @Test func aNodeIsIdleWithFewRequestsAndAfterAPause() {
+    var detector = IdleDetector(now: .zero)
+    var idleSeconds: [UInt64] = []
+    for milliseconds in stride(from: 10 as UInt64, through: 9000, by: 10) {
+      let isBusy = (3500..<4500).contains(milliseconds)
+      for _ in 0..<(isBusy ? 5 : milliseconds % 100 == 0 ? 1 : 0) { detector.countRequest() }
+      detector.tick(now: Self.at(milliseconds))
+      if milliseconds % 1000 == 500, detector.isIdle { idleSeconds.append(milliseconds / 1000) }
+    }
+    #expect(idleSeconds == [2, 3, 7, 8])
+  }
+
   /// One chunk is larger than a busy node's budget for one tick.
   @Test func aRateBelowOneChunkPerTickIsEnforced() {
     var budget = SnapshotBudget(firstTransfer: 1)

@@ -15,7 +15,9 @@ import Testing
   private mutating func tick(
     at seconds: UInt64 = 0, transferBytes: Int? = nil
   ) -> [NodeOutputs.Digest] {
-    queue.tick(transferBytes: transferBytes, now: .zero + .seconds(seconds), &outputs)
+    queue.tick(
+      transferBytes: transferBytes ?? 0, isMoving: transferBytes != nil,
+      now: .zero + .seconds(seconds), &outputs)
     defer { outputs.removeAll() }
     return outputs.digests
   }
@@ -67,14 +69,14 @@ import Testing
     #expect((tick() == [fullStep]) == (dropped > 0))
   }
 
-  @Test(arguments: [false, true])
-  mutating func oneSecondOfTicksReadsTheRate(isUrgent: Bool) {
+  @Test(arguments: [false, true], [50 << 20, 1000 << 20])
+  mutating func oneSecondOfTicksReadsTheRate(isUrgent: Bool, transferRate: Int) {
     queue.viewTaken(of: first, at: index, now: .zero)
     _ = query(first, isUrgent: isUrgent)
     let record = 1 << 20
     var bytes = 0
     for _ in 0..<100 {
-      queue.tick(transferBytes: nil, now: .zero, &outputs)
+      queue.tick(transferBytes: transferRate / 100, isMoving: false, now: .zero, &outputs)
       while outputs.digests.popLast() != nil {
         bytes += record
         queue.digested(first, index, DigestStep(bytes: record, digest: nil), &outputs)
@@ -82,7 +84,8 @@ import Testing
     }
     let rate =
       isUrgent
-      ? VerificationLimits.urgentBytesPerSecond : VerificationLimits.backgroundBytesPerSecond
+      ? max(VerificationLimits.urgentBytesPerSecond, transferRate)
+      : VerificationLimits.backgroundBytesPerSecond
     #expect(abs(bytes - rate) <= record)
   }
 }

@@ -144,7 +144,8 @@ import Testing
       .page(RecordRange(KeyspaceID(2), from: Bytes("\($0)"), to: nil, limit: 2))
     }
     let alone = try queries.map { try #require(try states.read(Self.partition, $0, tier: .all)) }
-    let shared = try states.read(shortPages: queries.map { (Self.partition, $0) }, until: nil)
+    let shared = try states.read(
+      queries.compactMap { ShortPage($0, of: Self.partition, in: nil) }, until: nil)
     let fitting = min(queries.count, 1 + Limits.pageBytes / (2 * size))
     #expect(shared == Array(alone.prefix(fitting)))
   }

@@ -94,6 +94,26 @@ import Testing
     #expect(kept == (deletions > RecordCache.rangeLimit ? [] : ["a"]))
   }
 
+  @Test func aDirectWriteRefillsOnlyTheRowsThatWereCached() {
+    var cache = RecordCache(capacityBytes: 64 << 10)
+    for key: Bytes in ["twice", "deleted"] {
+      cache.fill(key, hash: XXH3.hash(key), with: "old", ticket: cache.ticket)
+    }
+    var batch = MemoryBatch()
+    for key: Bytes in ["twice", "deleted", "other"] {
+      batch.put(key: key, header: Bytes(), value: "first")
+    }
+    batch.put(key: "twice", header: Bytes(), value: "last")
+    batch.delete(key: "deleted")
+    let evicted = cache.suspend(for: batch)
+    cache.resume()
+    cache.refill(evicted, of: batch)
+    let found = ["twice", "deleted", "other"].map { (key: Bytes) in
+      cache.get(key, hash: XXH3.hash(key))
+    }
+    #expect(found[0] == .value("last") && found[1] != .value("first") && found[2] == nil)
+  }
+
   @Test func probesSkipRocksDBOnlyWhileMostOfThemNeedAFile() throws {
     var random = SeededRandom(seed: 1)
     let fixture = try RocksFixture()
