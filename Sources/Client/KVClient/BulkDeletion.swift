@@ -1,6 +1,6 @@
 package import KVBase
 package import KVClientCore
-internal import KVCommand
+package import KVCommand
 internal import KVLeaderless
 internal import KVWire
 
@@ -39,44 +39,75 @@ package struct BulkDeletion: Sendable {
         if case .applied(.deleted(existed: false, _), _) = $0.outcome { false } else { true }
       }
     }
+
+    fileprivate mutating func add(_ other: Report) {
+      confirmed += other.confirmed
+      partlyDeleted += other.partlyDeleted
+      readBytes += other.readBytes
+      if other.isHeld { isHeld = true }
+      if !other.isComplete { isComplete = false }
+      if failure?.outcome != .unknown { failure = other.failure ?? failure }
+    }
   }
 
   private let client: Client
-  private let options: CallOptions
-  private let keepsSiblings: Bool
-  package var keysInFlight: Int
+  /// The options of the deletes, which the scan for the keys needs too.
+  package let options: CallOptions
+  package let keepsSiblings: Bool
+  private let pages: WritePages?
+  package var keysInFlight: Int = 1
 
-  /// If in doubt, set `keepsSiblings`. In other keyspaces, it only costs a read for each key.
-  package init(_ client: Client, _ options: CallOptions, keepsSiblings: Bool, keysInFlight: Int) {
+  /// The keys of one keyspace are not deleted in another that has taken its name since `map`.
+  package init(_ client: Client, _ options: CallOptions, in map: ClusterMap) {
+    let keyspace: KeyspaceDescriptor? = map.keyspace(named: options.keyspace)
+    var planned: CallOptions = options
+    planned.plannedKeyspace = keyspace?.id
     self.client = client
-    self.options = options
-    self.keepsSiblings = keepsSiblings
-    self.keysInFlight = keysInFlight
+    self.options = planned
+    // The keyspace can be too new for the map. A wrong guess only costs a read for each key.
+    keepsSiblings = keyspace?.keepsSiblings ?? true
+    pages = WritePages(client, planned, in: map)
   }
 
-  /// Starts no further key after a failure or at the limit, and waits for those in flight.
+  /// Starts no further request after a failure or at the limit, and waits for those in flight.
   package func delete(_ keys: [Bytes], within limit: Limit) async -> Report {
-    var rest = keys.dropFirst(keysInFlight)
+    var rest: ArraySlice<[Bytes]> =
+      (pages?.pages(of: keys, limit: keysInFlight) ?? keys.map { [$0] })[...]
     var total = Report()
-    await withTaskGroup(of: Report.self) { group in
-      for key in keys.prefix(keysInFlight) { group.addTask { await delete(key, limit) } }
-      for await one in group {
-        total.confirmed += one.confirmed
-        total.partlyDeleted += one.partlyDeleted
-        total.readBytes += one.readBytes
-        if one.isHeld { total.isHeld = true }
-        if !one.isComplete { total.isComplete = false }
-        if total.failure?.outcome != .unknown { total.failure = one.failure ?? total.failure }
-        if total.isComplete, limit.allowsDelete(after: 0), let key = rest.popFirst() {
-          group.addTask { await delete(key, limit) }
+    await withTaskGroup(of: (keys: Int, report: Report).self) { group in
+      var room: Int = keysInFlight
+      var mayStart: Bool = true
+      while true {
+        while mayStart, let page: [Bytes] = rest.first, page.count <= room {
+          rest.removeFirst()
+          room -= page.count
+          group.addTask { (page.count, await delete(page, limit)) }
         }
+        guard let ended = await group.next() else { return }
+        room += ended.keys
+        total.add(ended.report)
+        mayStart = total.isComplete && limit.allowsDelete(after: 0)
       }
     }
     if !rest.isEmpty { total.isComplete = false }
     return total
   }
 
-  private func delete(_ key: Bytes, _ limit: Limit) async -> Report {
+  private func delete(_ keys: [Bytes], _ limit: Limit) async -> Report {
+    guard let pages else { return await delete(key: keys[0], limit) }
+    let outcomes: [Outcome] = await pages.write(keys.map { ($0, .delete(condition: .always)) })
+    var report = Report()
+    for (key, outcome) in zip(keys, outcomes) {
+      if case .applied(.deleted, _) = outcome {
+        report.confirmed.append((key, outcome))
+      } else {
+        report.add(Report(isComplete: false, failure: KVError(outcome)))
+      }
+    }
+    return report
+  }
+
+  private func delete(key: Bytes, _ limit: Limit) async -> Report {
     var superseding = options
     var report = Report()
     var passes = 0

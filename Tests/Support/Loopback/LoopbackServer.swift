@@ -41,7 +41,7 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var refusal: Goaway?
     /// Returns the error with which to answer a request, if any.
     var failure: @Sendable (Request) -> Failure? = { _ in nil }
-    /// Returns the result of a transaction. By default, only those that read have results.
+    /// Returns the result of a transaction. By default, they can only get, put and delete.
     var transaction: (@Sendable (Transaction) -> CommandResult)?
     /// Without it, the server ignores the cuts of requests.
     var cuts: LoopbackCuts?
@@ -260,9 +260,29 @@ extension LoopbackServer {
   private func apply(_ command: Command) -> CommandResult {
     if let known = results[command.session.sequence] { return known }
     index += 1
-    let version = LogIndex(index)
+    let result: CommandResult = run(command.body, at: LogIndex(index))
+    results[command.session.sequence] = result
+    return result
+  }
+
+  /// Returns `nil` unless all operations are plain mutations.
+  private func run(page: Transaction, at version: LogIndex) -> CommandResult? {
+    let writes: [CommandBody] = page.then.compactMap {
+      guard case .mutate(let key, let mutation, .standard) = $0 else { return nil }
+      return .mutate(keyspace: page.keyspace, key: key, mutation)
+    }
+    guard page.comparisons.isEmpty, !writes.isEmpty, writes.count == page.then.count else {
+      return nil
+    }
+    let results: [OperationResult] = writes.map { .mutated(run($0, at: version)) }
+    return .transaction(
+      TransactionResult(version: version, succeeded: true, elapsedMilliseconds: 0, results: results)
+    )
+  }
+
+  private func run(_ body: CommandBody, at version: LogIndex) -> CommandResult {
     let result: CommandResult
-    switch command.body {
+    switch body {
     // The creation time follows the kind of a saga's start request.
     case .mutate(.sagas, _, .put(let put))
     where put.value.load(UInt64.self, at: 1) > SystemClock.wallMilliseconds():
@@ -301,10 +321,11 @@ extension LoopbackServer {
       shared.withLock { $0.dropped.append(name) }
       result = .done
     case .transaction(let transaction):
-      result = shared.withLock { $0.transaction }?(transaction) ?? .done
+      result =
+        shared.withLock { $0.transaction }?(transaction) ?? run(page: transaction, at: version)
+        ?? .done
     default: result = .done
     }
-    results[command.session.sequence] = result
     return result
   }
 }

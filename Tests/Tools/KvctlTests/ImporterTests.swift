@@ -28,7 +28,7 @@ import Testing
     var importer = Importer(
       parallel: parallel, timeout: timeout,
       retryFile: RetryFile(input: "-", given: folder + "/failed"), keepsSiblings: keepsSiblings,
-      put: put)
+      lane: { _ in nil }, put: { [await put($0[0])] })
     await importer.run(&reader) { nil }
     let path = try importer.retryFile.commit()
     let saved = try path.map { try String(contentsOfFile: $0, encoding: .utf8) }
@@ -54,6 +54,34 @@ import Testing
     }
     #expect(result.isComplete && result.saved == nil && state.withLock { $0.peak } <= 3)
     #expect(state.withLock { $0.written["k1"] } == Array(stride(from: 1, to: 300, by: 3)))
+  }
+
+  @Test func pagesHaveDistinctKeysAndRepeatOnlyTheirRefusedRecords() async throws {
+    let rows = (0..<3000).map { "k\($0 % 700),\($0)\n" }
+    var reader = try ImportReader(
+      ImportInput(Array(("key,value\n" + rows.joined()).utf8)), path: "-", format: nil,
+      hasHeader: nil)
+    let state = Locked((written: [Bytes: [Bytes]](), sizes: [Int](), hasRefused: false))
+    var importer = Importer(
+      parallel: 2000, timeout: .seconds(60), retryFile: RetryFile(input: "-", given: nil),
+      keepsSiblings: false, lane: { PartitionID(UInt16($0.key.count)) },
+      put: { page in
+        #expect(Set(page.map(\.key)).count == page.count)
+        #expect(Set(page.map(\.key.count)).count == 1)
+        try? await Task.sleep(for: .milliseconds(20))
+        return state.withLock { state in
+          state.sizes.append(page.count)
+          return page.map { line in
+            if line.value == "900", !exchange(&state.hasRefused, with: true) { return .refused("") }
+            state.written[line.key, default: []].append(line.value)
+            return .imported
+          }
+        }
+      })
+    await importer.run(&reader) { nil }
+    let (written, sizes, _) = state.withLock { $0 }
+    #expect(importer.isComplete && sizes.max() == WritePages.keys && sizes.reduce(0, +) == 3001)
+    #expect(written["k200"] == ["200", "900", "1600", "2300"])
   }
 
   @Test func largeValuesInFlightAreLimited() async throws {
@@ -89,7 +117,7 @@ import Testing
     defer { server.stop() }
     let client = try Client(endpoints: [server.endpoint])
     let result = try await run("key,value,expires_at_ms\na,old,\nb,1,\na,new,1\n") {
-      await Importer.put($0, client, CallOptions())
+      await PutSender(client: client, options: CallOptions()).put([$0])[0]
     }
     #expect(result.isComplete && result.summary.contains("1 left out as already expired"))
     #expect(try await client.get("a")?.text == "old")
@@ -124,10 +152,21 @@ import Testing
     #expect(result.isComplete == (refusals != .max))
   }
 
+  @Test func aRateLimitDoesNotStopTheImport() async throws {
+    let failure = Failure(.resourceExhausted, .rateLimited, notStarted: true, "slow down")
+    let results = Locked(
+      [.imported]
+        + (0..<3).map { _ in PutSender.result(of: .rejected(failure), hasUsedTimeout: true) })
+    let result = try await run("key,value\na,1\n", timeout: .milliseconds(5)) { _ in
+      results.withLock { $0.removeLast() }
+    }
+    #expect(result.isComplete)
+  }
+
   @Test(arguments: [FailureCause.requestQueue, .lock, .diskFull, nil], [false, true])
   func onlyPutsThatMeetShedLoadAreRepeated(cause: FailureCause?, hasUsedTimeout: Bool) {
     let failure = Failure(.resourceExhausted, .overloaded, notStarted: true, "busy", cause: cause)
-    let result = Importer.result(of: .rejected(failure), hasUsedTimeout: hasUsedTimeout)
+    let result = PutSender.result(of: .rejected(failure), hasUsedTimeout: hasUsedTimeout)
     let isRepeated = if case .refused = result { true } else { false }
     #expect(isRepeated == (cause == .requestQueue || cause == nil && !hasUsedTimeout))
   }
@@ -152,8 +191,8 @@ import Testing
       ImportInput(Array("{}".utf8)), path: "-", format: nil, hasHeader: nil)
     let file = RetryFile(input: "-", given: "/dev/full")
     var importer = Importer(
-      parallel: 1, timeout: .seconds(5), retryFile: file, keepsSiblings: false
-    ) { _ in .imported }
+      parallel: 1, timeout: .seconds(5), retryFile: file, keepsSiblings: false, lane: { _ in nil },
+      put: { _ in [.imported] })
     await importer.run(&reader) { nil }
     #expect(throws: FileError.self) { try file.commit() }
     #expect(importer.summary(path: nil, command: "").contains("were not saved"))

@@ -28,9 +28,12 @@ import Testing
     }
     server.shared.withLock { [server] in
       $0.failure = { [unowned server] request in
-        guard server.data.count < 2, case .mutate(let command, _) = request.body,
-          command.target?.keyspace == .default
-        else { return nil }
+        guard case .mutate(let command, _) = request.body else { return nil }
+        // The page is then repeated key by key.
+        if case .transaction = command.body {
+          return Failure(.invalidArgument, .malformed, notStarted: true, "no")
+        }
+        guard server.data.count < 2, command.target?.keyspace == .default else { return nil }
         return Failure(.notFound, .unknownKeyspace, notStarted: true, "dropped")
       }
       $0.adjustMap = { [unowned server] map in
@@ -53,22 +56,31 @@ import Testing
     let busy = try await LoopbackServer.start()
     defer { busy.stop() }
     _ = await busy.loop.result {
-      for key in 0..<1200 { busy.data[Bytes("k\(key)")] = Record(version: LogIndex(1), value: "v") }
+      for key in 0..<5000 { busy.data[Bytes("k\(key)")] = Record(version: LogIndex(1), value: "v") }
     }
-    let deletes = Locked(0)
+    let refusals = Locked(0)
     busy.shared.withLock {
+      // Both the page with this key and its own delete are refused once.
       $0.failure = { request in
-        guard case .mutate = request.body else { return nil }
-        let number = deletes.withLock { (count: inout Int) -> Int in
+        guard case .mutate(let command, _) = request.body else { return nil }
+        let keys: [Bytes] =
+          switch command.body {
+          case .transaction(let page): page.footprint.keys
+          case .mutate(_, let key, _): [key]
+          default: []
+          }
+        guard keys.contains("k999") else { return nil }
+        let number = refusals.withLock { (count: inout Int) -> Int in
           count += 1
           return count
         }
-        return number == 1100 ? Failure(.invalidArgument, .malformed, notStarted: true, "no") : nil
+        return number <= 2 ? Failure(.invalidArgument, .malformed, notStarted: true, "no") : nil
       }
     }
     let words = ["del", "--prefix", "k", "--endpoints", busy.endpoint, "--timeout", "1m"]
     #expect(await Kvctl.run(words) == .ok)
     #expect(await busy.loop.result { busy.data.count } == 0)
+    #expect(refusals.withLock { $0 } == 3 && busy.shared.withLock { $0.requests } < 500)
   }
 
   @Test func theHTTPAPIDeletesNothingInTheSuccessor() async {
@@ -89,7 +101,7 @@ import Testing
 }
 
 @Suite struct DeletionWindowTests {
-  @Test(arguments: [(0, 0, 1024), (0, 4, 256), (0, 60, 64), (128 << 20, 1, 128)])
+  @Test(arguments: [(0, 0, 4000), (0, 4, 256), (0, 60, 64), (128 << 20, 1, 128)])
   func slowOrLargePagesGetFewerKeysInFlight(bytes: Int, seconds: Int, expected: Int) {
     let window: Int = PrefixDeletion.window(
       afterKeys: 1024, bytes: bytes, in: .seconds(seconds), timeout: .seconds(5))

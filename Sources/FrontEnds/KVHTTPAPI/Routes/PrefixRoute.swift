@@ -6,7 +6,7 @@ internal import KVHTTP
 internal import KVJSONForms
 internal import KVWire
 
-/// Deletes the keys with a prefix one by one, for a limited time in each request.
+/// Deletes the keys with a prefix, for a limited time in each request.
 struct PrefixRoute: Sendable {
   private static let all = Parameter("all", .boolean, "Confirms a deletion without a prefix.")
   private static let limit = Parameter(
@@ -31,16 +31,11 @@ struct PrefixRoute: Sendable {
     if query.token == firstPage { query.token = nil }
     var options = try call.callOptions()
     options.usesCut = false
-    let keyspace = try await call.client.map(call.options().core()).map.keyspace(
-      named: options.keyspace)
-    // The keys of one keyspace must not be deleted in another that has taken its name.
-    options.plannedKeyspace = keyspace?.id
-    // The keyspace can be too new for the cluster map.
-    let siblings = keyspace?.keepsSiblings ?? true
-    let deletion = BulkDeletion(
-      call.client, options, keepsSiblings: siblings,
-      keysInFlight: siblings ? APILimits.siblingDeletesInFlight : APILimits.deletesInFlight)
-    return try await PrefixRoute(client: call.client, options: options, deletion: deletion)
+    let map: ClusterMap = try await call.client.map(call.options().core()).map
+    var deletion = BulkDeletion(call.client, options, in: map)
+    deletion.keysInFlight =
+      deletion.keepsSiblings ? APILimits.siblingDeletesInFlight : APILimits.deletesInFlight
+    return try await PrefixRoute(client: call.client, deletion: deletion)
       .run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }
 
@@ -49,7 +44,6 @@ struct PrefixRoute: Sendable {
   private static let firstPage = Bytes([0])
 
   let client: Client
-  let options: CallOptions
   let deletion: BulkDeletion
 
   private func run(_ first: ScanQuery, isOnePage: Bool) async throws -> HTTPResponse {
@@ -60,7 +54,7 @@ struct PrefixRoute: Sendable {
     var failure: KVError?
     var end: ContinuousClock.Instant?
     while more, end.map({ .now < $0 }) ?? true {
-      let outcome = await client.perform(.scan(query), options)
+      let outcome = await client.perform(.scan(query), deletion.options)
       let time = end ?? .now + APILimits.deletionTime
       end = time
       guard let keys = outcome.scannedKeys else {

@@ -1,11 +1,6 @@
 internal import KVBase
-internal import KVClient
-internal import KVClientCore
-internal import KVCommand
 internal import KVCommandLine
-internal import KVLoop
 internal import KVText
-internal import KVWire
 
 /// Writes the records of an import concurrently, so that the last record for each key wins.
 ///
@@ -28,8 +23,9 @@ struct Importer {
     /// `isOutage` is whether the cluster was unavailable or the put timed out.
     case failed(String, isPermanent: Bool, isOutage: Bool = false)
     case unknown(String, isOutage: Bool = false)
-    /// The put has not started, because the cluster is overloaded.
-    case refused(String)
+    /// The put has not started, because the cluster is overloaded. If only the user's rate limit
+    /// has refused it, that is no outage, however long it lasts.
+    case refused(String, isOutage: Bool = true)
     /// `affectsAll` is whether the credentials were refused, rather than access to this key.
     case denied(String, affectsAll: Bool)
   }
@@ -37,35 +33,40 @@ struct Importer {
   /// The worst result among the records of one key.
   private enum KeyState: Comparable, Sendable { case clean, failed, unknown }
 
-  private struct Completion: Sendable {
-    var result: PutResult
-    /// The state of the key before this record.
-    var before: KeyState
+  /// The records that have been read and have not ended.
+  private struct Window {
+    /// A link of 10 Mbit/s carries this size to two followers within the usual timeout.
+    private static let maximumBytes: Int = 2 << 20
+    private static let maximumSingles: Int = 1000
 
-    var after: KeyState {
-      switch result {
-      case .imported, .held, .expired, .existing: before
-      case .failed, .refused, .denied: max(before, .failed)
-      case .unknown: .unknown
-      }
+    var records: Int = 0
+    private var singles: Int = 0
+    private var bytes: Int = 0
+
+    func exceeds(records limit: Int) -> Bool {
+      records > limit || singles > Self.maximumSingles || bytes > Self.maximumBytes && records > 1
+    }
+
+    mutating func count(_ put: PutLanes.Put, times: Int) {
+      records += times
+      singles += put.lane == nil ? times : 0
+      bytes += put.bytes * times
     }
   }
 
-  /// The limit on the values in flight. A link of 10 Mbit/s carries them to two followers within
-  /// the usual timeout.
-  private static let windowBytes: Int = 2 << 20
+  static let maximumParallel: Int = 8192
 
   let retryFile: RetryFile
   private var failures = ImportFailures()
   /// Whether permission for a record was denied.
   private(set) var wasDenied = false
   private let parallel: Int
-  private let put: @Sendable (TransferLine) async -> PutResult
+  private let lanes: PutLanes
+  private let lane: (TransferLine) -> PartitionID?
+  private var window = Window()
   private let supervisor: PutSupervisor
   private var hasReportedOutage = false
   private let keepsSiblings: Bool
-  /// The latest record of each key that is in flight. It has at most `parallel` entries.
-  private var latest: [Bytes: (number: Int, task: Task<Completion, Never>)] = [:]
   /// The keys with a failed record, by hash. Limited like the saved records.
   private var failedKeys: [UInt64: KeyState] = [:]
   private var tally = Tally()
@@ -84,13 +85,14 @@ struct Importer {
 
   init(
     parallel: Int, timeout: Duration, retryFile: RetryFile, keepsSiblings: Bool,
-    put: @escaping @Sendable (TransferLine) async -> PutResult
+    lane: @escaping (TransferLine) -> PartitionID?, put: @escaping PutLanes.PagePut
   ) {
     self.parallel = parallel
     self.retryFile = retryFile
     let supervisor = PutSupervisor(timeout: timeout)
     self.supervisor = supervisor
-    self.put = { line in await supervisor.attempt { await put(line) } }
+    self.lane = lane
+    lanes = PutLanes { await supervisor.attempt($0, with: put) }
     self.keepsSiblings = keepsSiblings
   }
 
@@ -101,28 +103,25 @@ struct Importer {
     // In a `.env` file, a later assignment is meant to replace an earlier one.
     let acceptsRepeats: Bool = keepsSiblings || reader.allowsLoss || reader.format == .env
     var siblings = SiblingFilter()
-    await withTaskGroup(of: (Int, ImportRecord, Completion).self) { group in
-      var inFlight: (records: Int, bytes: Int) = (0, 0)
-      do {
-        while let record = try acceptsRepeats ? reader.next() : siblings.next(from: &reader) {
-          inFlight = (inFlight.records + 1, inFlight.bytes + record.valueBytes)
-          while inFlight.records > parallel || inFlight.bytes > Self.windowBytes,
-            let (number, record, completion) = await group.next()
-          {
-            inFlight = (inFlight.records - 1, inFlight.bytes - record.valueBytes)
-            finish(number, record, completion, reader)
-          }
-          number += 1
-          let task = start(number, record)
-          group.addTask { [number] in (number, record, await task.value) }
-          progress.update(count: tally.imported, share: share())
+    var results = lanes.results.makeAsyncIterator()
+    do {
+      while let record = try acceptsRepeats ? reader.next() : siblings.next(from: &reader) {
+        number += 1
+        let put = PutLanes.Put(
+          number: number, record: record, lane: (try? record.content.get()).flatMap(lane))
+        window.count(put, times: 1)
+        while window.exceeds(records: parallel), let page = await results.next() {
+          for (put, result) in page { finish(put, result, reader) }
         }
-      } catch {
-        readError = error
+        failures.begin(number)
+        lanes.add(put)
+        progress.update(count: tally.imported, share: share())
       }
-      for await (number, record, completion) in group {
-        finish(number, record, completion, reader)
-      }
+    } catch {
+      readError = error
+    }
+    while window.records > 0, let page = await results.next() {
+      for (put, result) in page { finish(put, result, reader) }
     }
     progress.clear()
     if readError != nil || failures.isOverLimit { retryFile.lacksRecords = true }
@@ -132,45 +131,38 @@ struct Importer {
       + " \(Measure.records(number))\n"
   }
 
-  private mutating func start(_ number: Int, _ record: ImportRecord) -> Task<Completion, Never> {
-    failures.begin(number)
-    let previous = record.key.flatMap { latest[$0]?.task }
-    let known = record.key.flatMap { failedKeys.isEmpty ? nil : failedKeys[XXH3.hash($0)] }
-    let task = Task { [put, content = record.content] in
-      let before = await previous?.value.after ?? known ?? .clean
-      switch content {
-      case .success(let line): return Completion(result: await put(line), before: before)
-      case .failure(let error):
-        return Completion(result: .failed(error.description, isPermanent: true), before: before)
+  /// Returns the state of the key before this result.
+  private mutating func note(_ result: PutResult, of key: Bytes) -> KeyState {
+    let state: KeyState =
+      switch result {
+      case .imported, .held, .expired, .existing: .clean
+      case .failed, .refused, .denied: .failed
+      case .unknown: .unknown
       }
-    }
-    if let key = record.key { latest[key] = (number, task) }
-    return task
+    guard state != .clean || !failedKeys.isEmpty else { return .clean }
+    let hash: UInt64 = XXH3.hash(key)
+    let before: KeyState = failedKeys[hash] ?? .clean
+    if state > before, failedKeys.count < ImportFailures.maximumKept { failedKeys[hash] = state }
+    return before
   }
 
-  private mutating func finish(
-    _ number: Int, _ record: ImportRecord, _ completion: Completion, _ reader: ImportReader
-  ) {
-    if let key = record.key {
-      if latest[key]?.number == number { latest[key] = nil }
-      if completion.after != .clean, failedKeys.count < ImportFailures.maximumKept {
-        let hash = XXH3.hash(key)
-        failedKeys[hash] = max(failedKeys[hash] ?? .clean, completion.after)
-      }
-    }
+  private mutating func finish(_ put: PutLanes.Put, _ result: PutResult, _ reader: ImportReader) {
+    window.count(put, times: -1)
+    let record: ImportRecord = put.record
+    var before: KeyState = .clean
+    if !keepsSiblings, let key: Bytes = record.key { before = note(result, of: key) }
     var problem: ImportFailures.Problem?
     var isRetried = false
-    switch completion.result {
+    switch result {
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
-    case .unknown(let text, _), .refused(let text): problem = .init(text, isPermanent: false)
+    case .unknown(let text, _), .refused(let text, _): problem = .init(text, isPermanent: false)
     case .denied(let text, _):
       problem = .init(text, isPermanent: false)
       wasDenied = true
     case .expired: tally.expired += 1
     case .existing: tally.existing += 1
     case .imported, .held:
-      if case .held = completion.result { tally.held += 1 }
-      let before = keepsSiblings ? .clean : completion.before
+      if case .held = result { tally.held += 1 }
       if before == .unknown {
         problem = .init(
           "the record was written, but an earlier record for its key has an unknown outcome and"
@@ -182,7 +174,7 @@ struct Importer {
       }
     }
     problem?.place = record.place
-    for message in failures.end(number, record.text, problem, isRetried: isRetried) {
+    for message in failures.end(put.number, record.text, problem, isRetried: isRetried) {
       progress.clear()
       Console.err(message)
     }
@@ -217,47 +209,5 @@ struct Importer {
     guard let path, tally.retried > 0 else { return text }
     return text + "\n\(path) also has \(Measure.records(tally.retried)) that did not fail, so that"
       + " the last record for each key still wins after the retry"
-  }
-
-  static func put(
-    _ record: TransferLine, if condition: KVCommand.Condition = .always, _ client: Client,
-    _ options: CallOptions
-  ) async -> PutResult {
-    var options = options
-    if let expiry = record.expiry {
-      let now = SystemClock.wallMilliseconds()
-      guard !expiry.hasPassed(at: now) else { return .expired }
-      guard !expiry.isOutOfReach(at: now) else {
-        let message = "expires_at_ms is more than 584 years ahead; omit it for a permanent record"
-        return .failed(message, isPermanent: true, isOutage: false)
-      }
-      options.timeToLive = expiry.timeToLive(at: now)
-      options.expiryMilliseconds = expiry.milliseconds
-    }
-    let deadline: Instant = SystemClock.instant() + options.timeout
-    let outcome = await client.perform(
-      .mutate(key: record.key, .put(value: record.value, condition: condition)), options)
-    return result(of: outcome, hasUsedTimeout: SystemClock.instant() >= deadline)
-  }
-
-  static func result(of outcome: Outcome, hasUsedTimeout: Bool) -> PutResult {
-    switch outcome {
-    case .applied(.written, _), .stored: return outcome.isHeld ? .held : .imported
-    case .applied(.conditionFailed, _): return .existing
-    default: break
-    }
-    if let denial = outcome.denial {
-      return .denied(denial.message, affectsAll: denial.code == .unauthenticated)
-    }
-    let error = KVError(outcome)
-    // A lock or a full disk can last, and the repeated puts would take the places of all others.
-    if case .rejected(let failure) = outcome, failure.reason == .overloaded,
-      failure.cause == .requestQueue || failure.cause == nil && !hasUsedTimeout
-    {
-      return .refused(error.message)
-    }
-    let isOutage = error.kind == .unavailable || error.kind == .deadlineExceeded
-    if error.outcome == .unknown { return .unknown(error.message, isOutage: isOutage) }
-    return .failed(error.message, isPermanent: error.kind == .invalidArgument, isOutage: isOutage)
   }
 }

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommandLine
 
 /// Repeats the puts that an overloaded cluster refuses. Stops the import if no put succeeds for
 /// three timeouts, or if the credentials are refused.
@@ -23,36 +24,48 @@ final class PutSupervisor: Sendable {
 
   /// Calls `put` unless the import has stopped sending. A refused put keeps its place and is
   /// repeated. The client can reject a put at once, so the import would otherwise fail its input.
-  func attempt(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
+  func attempt(_ page: [TransferLine], with put: PutLanes.PagePut) async -> [Importer.PutResult] {
+    var results: [Importer.PutResult] = await attemptOnce(page, put)
     while true {
-      let result: Importer.PutResult = await attemptOnce(put)
-      guard case .refused = result, !hasStopped else { return result }
+      let refused: [Int] = results.indices.filter {
+        if case .refused = results[$0] { true } else { false }
+      }
+      guard !refused.isEmpty, !hasStopped else { return results }
       try? await Task.sleep(for: Self.refusalPause)
-      if hasStopped { return result }
+      if hasStopped { return results }
+      let again: [Importer.PutResult] = await attemptOnce(refused.map { page[$0] }, put)
+      for (at, result) in zip(refused, again) { results[at] = result }
     }
   }
 
-  private func attemptOnce(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
+  private func attemptOnce(_ page: [TransferLine], _ put: PutLanes.PagePut) async
+    -> [Importer.PutResult]
+  {
     guard !hasStopped else {
-      return .failed("not sent, because the import has stopped", isPermanent: false)
-    }
-    if let denial = state.withLock({ $0.denial }) { return denial }
-    let start = ContinuousClock.now
-    let result = await put()
-    state.withLock { state in
-      switch result {
-      case .expired: break
-      case .denied(_, affectsAll: true): state.denial = result
-      case .failed(_, _, isOutage: true), .unknown(_, isOutage: true), .refused:
-        // Time that was spent waiting for input before this put does not count.
-        let since = state.outageStart ?? max(start, state.lastResponse)
-        state.outageStart = since
-        if .now - since >= limit { state.hasStopped = true }
-      default:
-        state.lastResponse = .now
-        state.outageStart = nil
+      return page.map { _ in .failed("not sent, because the import has stopped", isPermanent: false)
       }
     }
-    return result
+    if let denial = state.withLock({ $0.denial }) { return page.map { _ in denial } }
+    let start = ContinuousClock.now
+    let results: [Importer.PutResult] = await put(page)
+    let end = ContinuousClock.now
+    state.withLock { state in
+      for result in results {
+        switch result {
+        case .expired: break
+        case .denied(_, affectsAll: true): state.denial = result
+        case .failed(_, _, isOutage: true), .unknown(_, isOutage: true),
+          .refused(_, isOutage: true):
+          // Time that was spent waiting for input before this put does not count.
+          let since = state.outageStart ?? max(start, state.lastResponse)
+          state.outageStart = since
+          if end - since >= limit { state.hasStopped = true }
+        default:
+          state.lastResponse = end
+          state.outageStart = nil
+        }
+      }
+    }
+    return results
   }
 }

@@ -6,26 +6,26 @@ internal import KVCommandLine
 internal import KVJSONForms
 internal import KVWire
 
-/// `kvctl del --prefix`, which scans the keys with a prefix and deletes each one separately.
+/// `kvctl del --prefix`, which scans the keys with a prefix and deletes them in rounds.
 enum PrefixDeletion {
   /// The number of keys that are being deleted at a time. Nodes batch the writes of each
   /// partition, so a delete is cheap only if its partition has many in flight.
-  private static let keysInFlight: ClosedRange<Int> = 64...Limits.pageRecords
+  private static let keysInFlight: ClosedRange<Int> = 64...4000
+  /// A round takes pages of the scan until it has this many keys, which nearly fill a page of
+  /// deletes for each of 32 partitions.
+  private static let roundKeys: Int = 3000
   /// The keys in flight are reduced so that their reads return about this size of siblings.
   private static let bytesInFlight: Int = 16 << 20
   /// The maximum number of deletes for one key with siblings. After that, the command fails.
   private static let siblingPasses = 16
 
   static func run(_ context: Context) async throws -> ExitCode {
-    var options = try context.options()
+    let options = try context.options()
     let prefix = try prefix(context, in: options.keyspace)
-    let keyspace = try await context.keyspaceDescriptor()
-    // The keys of one keyspace must not be deleted in another that has taken its name.
-    options.plannedKeyspace = keyspace?.id
-    var deletion = BulkDeletion(
-      context.client, options, keepsSiblings: keyspace?.keepsSiblings ?? false,
-      keysInFlight: keysInFlight.lowerBound)
-    var pages = ScanPages(keysWithPrefix: prefix, context.client, options)
+    let map: ClusterMap = try await context.client.map(context.baseOptions.core()).map
+    var deletion = BulkDeletion(context.client, options, in: map)
+    deletion.keysInFlight = keysInFlight.lowerBound
+    var pages = ScanPages(keysWithPrefix: prefix, context.client, deletion.options)
     var progress = Progress("del")
     var deleted = 0
     var isHeld = false
@@ -40,7 +40,7 @@ enum PrefixDeletion {
     }
     do {
       var refused: [Bytes] = []
-      while let keys: [Bytes] = try await refused.isEmpty ? pages.next()?.scannedKeys : refused {
+      while let keys: [Bytes] = try await refused.isEmpty ? round(of: &pages) : refused {
         refused = []
         let start: ContinuousClock.Instant = .now
         let report = await deletion.delete(keys, within: .passes(siblingPasses))
@@ -83,8 +83,18 @@ enum PrefixDeletion {
     return .ok
   }
 
-  /// Returns the keys in flight for the next page. At the last page's rate, they take a fifth of
-  /// the timeout, so that large values or a slow disk cause no timeouts.
+  /// Returns `nil` after the last page. The keys of an ap keyspace are deleted page by page.
+  private static func round(of pages: inout ScanPages) async throws(KVError) -> [Bytes]? {
+    var keys: [Bytes] = []
+    while keys.count < roundKeys, let page: Outcome = try await pages.next() {
+      keys += page.scannedKeys ?? []
+      if case .keyPage = page { return keys }
+    }
+    return keys.isEmpty ? nil : keys
+  }
+
+  /// Returns the keys in flight for the next round. At the last round's rate, they take a fifth
+  /// of the timeout, so that large values or a slow disk cause no timeouts.
   static func window(afterKeys keys: Int, bytes: Int, in time: Duration, timeout: Duration) -> Int {
     let pages: Double = min(
       timeout / 5 / max(time, .milliseconds(1)), Double(bytesInFlight) / Double(max(bytes, 1)))

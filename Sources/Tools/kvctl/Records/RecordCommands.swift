@@ -73,7 +73,7 @@ enum RecordCommands {
     notes: [
       "In an ap keyspace with siblings, the command reads the key first (unless --context is given)"
         + " and deletes the values it read. A value written concurrently is kept.",
-      "--prefix is not atomic: it scans the keys and deletes each one separately. A key that is"
+      "--prefix is not atomic: it scans the keys and deletes them page by page. A key that is"
         + " written meanwhile may remain. After a failure, the command reports how many keys it"
         + " deleted and can be run again.",
     ]

@@ -47,8 +47,8 @@ enum TransferCommands {
         "accept input that cannot be stored completely, such as unknown fields, leases, siblings"
           + " or a partial etcd response"),
       Flag(
-        "parallel", value: "N", default: "1000",
-        "number of requests in flight, 1 to 1000, with at most 2 MiB of values in all"),
+        "parallel", value: "N", default: "\(Importer.maximumParallel)",
+        "number of records in flight, 1 to \(Importer.maximumParallel), with at most 2 MiB in all"),
       Flag(
         "failures", value: "FILE", isSetting: false,
         "write the failed lines to FILE, so that you can retry them; overwrites FILE. By default"
@@ -75,7 +75,8 @@ enum TransferCommands {
     let settings = context.settings
     let format = try settings.choice("format", ImportFormat.allCases.map { ($0.rawValue, $0) })
     let hasHeader = try settings.choice("header", [("yes", true), ("no", false)])
-    let parallel = try settings.integer("parallel", in: 1...1000) ?? 1000
+    let parallel: Int =
+      try settings.integer("parallel", in: 1...Importer.maximumParallel) ?? Importer.maximumParallel
     let options = try context.options()
     let client = context.client
     let keys: RowKeys? = try rowKeys(context)
@@ -84,8 +85,11 @@ enum TransferCommands {
       prefix: "kvctl: the import was interrupted (records imported: ",
       suffix: "); you can repeat it with the same input")
     defer { InterruptionNote.disable() }
-    let keyspace: KeyspaceDescriptor? = try await target(options.keyspace, context)
-    let condition: KVCommand.Condition = settings.isOn("if-absent") ? .ifAbsent : .always
+    let map: ClusterMap? = try await map(with: options.keyspace, context)
+    let keyspace: KeyspaceDescriptor? = map?.keyspace(named: options.keyspace)
+    let sender = PutSender(
+      client: client, options: options, condition: settings.isOn("if-absent") ? .ifAbsent : .always,
+      pages: map.flatMap { WritePages(client, options, in: $0) })
     if settings.isOn("if-absent"), keyspace?.mode == .ap {
       throw UsageError(
         "--if-absent needs a cp keyspace, but '\(options.keyspace)' is an ap keyspace")
@@ -106,11 +110,11 @@ enum TransferCommands {
     // If the keyspace is unknown, assume the case in which a value could be lost.
     var importer = Importer(
       parallel: parallel, timeout: context.timeout, retryFile: retryFile,
-      keepsSiblings: keyspace?.keepsSiblings ?? false
+      keepsSiblings: keyspace?.keepsSiblings ?? false, lane: sender.lane(of:)
     ) {
-      let result = await Importer.put($0, if: condition, client, options)
-      if case .imported = result { InterruptionNote.increment() }
-      return result
+      let results: [Importer.PutResult] = await sender.put($0)
+      for case .imported in results { InterruptionNote.increment() }
+      return results
     }
     await importer.run(&reader) { file.size.map { Double(file.bytesRead) / Double(max(1, $0)) } }
     for warning in reader.warnings { Console.err(warning) }
@@ -128,13 +132,13 @@ enum TransferCommands {
 
   /// Endpoints of two clusters and invalid credentials end the import. Any other failure returns
   /// `nil`, and is reported for each record.
-  private static func target(_ name: String, _ context: Context) async throws(KVError)
-    -> KeyspaceDescriptor?
+  private static func map(with name: String, _ context: Context) async throws(KVError)
+    -> ClusterMap?
   {
     var options: CallOptions = context.baseOptions.core()
     options.keyspace = name
     do {
-      return try await context.client.mapWithKeyspace(options).keyspace(named: name)
+      return try await context.client.mapWithKeyspace(options)
     } catch {
       if error.kind == .invalidArgument || error.kind == .permissionDenied { throw error }
       return nil
