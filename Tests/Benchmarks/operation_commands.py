@@ -47,7 +47,8 @@ def etcdctl_commands(etcd: Etcd) -> Commands:
     return [
         partial(etcdctl, "del", "key-", "--prefix"),
         partial(etcd.store_keys, "cp", sizes.KEYS),
-        partial(etcdctl, "get", "key-", "--prefix", "--count-only", "--write-out=fields"),
+        # etcdctl 3.4 has no --count-only, but every reply has the count of the whole range.
+        partial(etcdctl, "get", "key-", "--prefix", "--keys-only", "--limit=1", "--write-out=json"),
         partial(etcdctl, "get", "key-", "--prefix", "--write-out=json"),
     ]
 
