@@ -63,8 +63,8 @@ package struct ScanCommand: Hashable, Sendable {
   package var to: Bytes?
   package var descending: Bool
   package var keysOnly: Bool
-  /// Lets the partitions that a node reads together omit the records that this page is unlikely to
-  /// need. Those are `otherPartitions`, or in an ap keyspace the requests that arrive together.
+  /// A node may omit the records that this page is unlikely to need. It decides that across
+  /// `otherPartitions`, or in an ap keyspace across the requests that arrive together.
   package var mergedPage: MergedPage?
   /// Maximum number of records, at most `Limits.pageRecords`. A page may end earlier, for example
   /// when it reaches `Limits.pageBytes`.

@@ -9,7 +9,7 @@
 #include "child.h"
 
 // Only the receiver changes a state to IDLE or WATCHING, and the sender changes WATCHING to FULL.
-// Whoever loses the exchange from WATCHING follows the other's choice of mailbox or socket.
+// Both leave WATCHING with a compare-and-swap, so they agree on the mailbox or the socket.
 enum { IDLE, WATCHING, FULL };
 
 // After each successive miss, a side sleeps at once for twice as many messages, up to this number.

@@ -65,7 +65,7 @@ final class PutLanes: Sendable {
     }
   }
 
-  /// The results of each page. Those of one key arrive in the order of its records.
+  /// The results of each page. A key's results arrive in the order of its records.
   let results: AsyncStream<[Ended]>
   private let output: AsyncStream<[Ended]>.Continuation
   private let send: PagePut
