@@ -3,7 +3,7 @@
 import json
 import signal
 import subprocess
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import closing
 from functools import cached_property
 from hashlib import sha256
@@ -160,6 +160,12 @@ class Cluster(Nodes):
     def kvctl(self) -> Kvctl:
         """In a secure cluster, it runs as the admin."""
         return Kvctl(self.programs, self.peers, self.admin if self.is_secure else PLAINTEXT)
+
+    def records_file(self, records: Iterable[tuple[str, str]]) -> Path:
+        """Write pairs of a key and a value to a file for kvctl import."""
+        path = self.folder / "records.jsonl"
+        path.write_text("".join(json.dumps({"key": k, "value": v}) + "\n" for k, v in records))
+        return path
 
     def http(self, node: int = 1, user: Credentials = PLAINTEXT) -> HTTPClient:
         return HTTPClient(self.port(node, HTTP), user)

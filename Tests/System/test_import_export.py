@@ -14,8 +14,7 @@ def cluster(programs, port):
 
 
 def load(cluster, records, *flags):
-    file = cluster.folder / "records.jsonl"
-    file.write_text("".join(json.dumps({"key": k, "value": v}) + "\n" for k, v in records))
+    file = cluster.records_file(records)
     return cluster.kvctl.using(timeout="60s").attempt("import", file, *flags)
 
 

@@ -16,9 +16,7 @@ def cluster(programs, port):
 
 
 def load(cluster, records, *flags):
-    file = cluster.folder / "records.jsonl"
-    file.write_text("".join(json.dumps({"key": k, "value": v}) + "\n" for k, v in records))
-    cluster.kvctl.using(timeout="60s").run("import", file, *flags)
+    cluster.kvctl.using(timeout="60s").run("import", cluster.records_file(records), *flags)
 
 
 def scan(api, **query):

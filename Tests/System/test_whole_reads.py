@@ -34,9 +34,7 @@ def accounts(bank):
 
 
 def store(cluster, keys):
-    path = cluster.folder / "records.jsonl"
-    path.write_text("".join(json.dumps({"key": key, "value": "0"}) + "\n" for key in keys))
-    cluster.kvctl.run("import", path)
+    cluster.kvctl.run("import", cluster.records_file((key, "0") for key in keys))
 
 
 def commit(api, *operations):

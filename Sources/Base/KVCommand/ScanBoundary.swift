@@ -7,23 +7,38 @@ package import KVBase
 /// The boundary affects only speed, because the client continues each partition where its page
 /// ends. A record always follows the boundary, so the client still recognizes a scan's last page.
 package struct ScanBoundary {
-  private let scan: ScanCommand
+  private let page: MergedPage?
+  private let descending: Bool
+  private let limit: Int
   /// The keys through the boundary, in scan order.
   private var keys: [Bytes] = []
   private var partitions = 0
   package private(set) var boundary: Bytes?
 
-  package init(_ scan: ScanCommand) { self.scan = scan }
+  /// `limit` is that of each partition's page.
+  package init(_ page: MergedPage?, descending: Bool, limit: Int) {
+    self.page = page
+    self.descending = descending
+    self.limit = limit
+  }
 
-  /// Returns the scan of the next partition, which cannot contain the boundary's own key.
-  package func narrowed(_ next: ScanCommand) -> ScanCommand {
-    guard let boundary else { return next }
-    var next = next
-    if next.descending {
-      next.from = max(next.from, boundary)
+  package init(_ scan: ScanCommand) {
+    self.init(scan.mergedPage, descending: scan.descending, limit: scan.limit)
+  }
+
+  /// Narrows the range of the next partition, which cannot contain the boundary's own key.
+  package func narrow(from: inout Bytes, to: inout Bytes?) {
+    guard let boundary else { return }
+    if descending {
+      from = max(from, boundary)
     } else {
-      next.to = next.to.map { min($0, boundary) } ?? boundary
+      to = to.map { min($0, boundary) } ?? boundary
     }
+  }
+
+  package func narrowed(_ scan: ScanCommand) -> ScanCommand {
+    var next: ScanCommand = scan
+    narrow(from: &next.from, to: &next.to)
     return next
   }
 
@@ -34,7 +49,7 @@ package struct ScanBoundary {
   /// Adds the page of a partition. `keyAt` returns the key at a position in that page.
   package mutating func add(count: Int, keyAt: (Int) -> Bytes) {
     partitions += 1
-    guard let share = scan.mergedPage?.share(of: partitions) else { return }
+    guard let share = page?.share(of: partitions) else { return }
     if keys.isEmpty { keys.reserveCapacity(4 * share) }
     for at in 0..<count {
       let key: Bytes = keyAt(at)
@@ -51,7 +66,7 @@ package struct ScanBoundary {
     guard let boundary, case .page(var records, let more) = result else { return }
     // This leaves `records` with the only reference to its buffer.
     result = .tooLarge
-    var reachesBoundary = !more && records.count < scan.limit
+    var reachesBoundary = !more && records.count < limit
     while let last = records.last?.key, comes(boundary, before: last) {
       records.removeLast()
       reachesBoundary = true
@@ -63,6 +78,6 @@ package struct ScanBoundary {
   }
 
   @inline(__always) package func comes(_ a: Bytes, before b: Bytes) -> Bool {
-    scan.descending ? b < a : a < b
+    descending ? b < a : a < b
   }
 }

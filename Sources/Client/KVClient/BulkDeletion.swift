@@ -30,6 +30,8 @@ package struct BulkDeletion: Sendable {
     package var isHeld = false
     /// An unknown outcome takes precedence over a rejection.
     package var failure: KVError?
+    /// The key whose delete has met `failure`.
+    package var failedKey: Bytes?
     /// The size of the siblings that were read.
     package var readBytes: Int = 0
 
@@ -46,7 +48,9 @@ package struct BulkDeletion: Sendable {
       readBytes += other.readBytes
       if other.isHeld { isHeld = true }
       if !other.isComplete { isComplete = false }
-      if failure?.outcome != .unknown { failure = other.failure ?? failure }
+      guard failure?.outcome != .unknown, other.failure != nil else { return }
+      failure = other.failure
+      failedKey = other.failedKey
     }
   }
 
@@ -55,7 +59,6 @@ package struct BulkDeletion: Sendable {
   package let options: CallOptions
   package let keepsSiblings: Bool
   private let pages: WritePages?
-  package var keysInFlight: Int = 1
 
   /// The keys of one keyspace are not deleted in another that has taken its name since `map`.
   package init(_ client: Client, _ options: CallOptions, in map: ClusterMap) {
@@ -70,12 +73,12 @@ package struct BulkDeletion: Sendable {
   }
 
   /// Starts no further request after a failure or at the limit, and waits for those in flight.
-  package func delete(_ keys: [Bytes], within limit: Limit) async -> Report {
+  package func delete(_ keys: [Bytes], atOnce: Int, within limit: Limit) async -> Report {
     var rest: ArraySlice<[Bytes]> =
-      (pages?.pages(of: keys, limit: keysInFlight) ?? keys.map { [$0] })[...]
+      (pages?.pages(of: keys, limit: atOnce) ?? keys.map { [$0] })[...]
     var total = Report()
     await withTaskGroup(of: (keys: Int, report: Report).self) { group in
-      var room: Int = keysInFlight
+      var room: Int = atOnce
       var mayStart: Bool = true
       while true {
         while mayStart, let page: [Bytes] = rest.first, page.count <= room {
@@ -101,7 +104,7 @@ package struct BulkDeletion: Sendable {
       if case .applied(.deleted, _) = outcome {
         report.confirmed.append((key, outcome))
       } else {
-        report.add(Report(isComplete: false, failure: KVError(outcome)))
+        report.add(Report(isComplete: false, failure: KVError(outcome), failedKey: key))
       }
     }
     return report
@@ -114,7 +117,7 @@ package struct BulkDeletion: Sendable {
     func unfinished(_ failure: KVError?) -> Report {
       Report(
         partlyDeleted: passes > 0 ? [key] : [], isComplete: false, isHeld: report.isHeld,
-        failure: failure)
+        failure: failure, failedKey: key)
     }
     repeat {
       var siblings = 0

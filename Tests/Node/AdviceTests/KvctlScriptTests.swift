@@ -99,6 +99,7 @@ import Testing
       kvctl del --prefix p -o json --timeout 5s 2>&1; echo $?
       """)
     #expect(output.hasPrefix(#"{"deleted":2,"complete":false}"#), "\(output)")
+    #expect(output.contains("cannot delete 'p2': "), "\(output)")
     #expect(output.contains("stopped after 2 confirmed deletes") && output.hasSuffix("\n4\n"))
   }
 

@@ -32,9 +32,7 @@ struct PrefixRoute: Sendable {
     var options = try call.callOptions()
     options.usesCut = false
     let map: ClusterMap = try await call.client.map(call.options().core()).map
-    var deletion = BulkDeletion(call.client, options, in: map)
-    deletion.keysInFlight =
-      deletion.keepsSiblings ? APILimits.siblingDeletesInFlight : APILimits.deletesInFlight
+    let deletion = BulkDeletion(call.client, options, in: map)
     return try await PrefixRoute(client: call.client, deletion: deletion)
       .run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }
@@ -61,7 +59,9 @@ struct PrefixRoute: Sendable {
         failure = KVError(outcome)
         break
       }
-      let report = await deletion.delete(keys, within: .time(time))
+      let atOnce: Int =
+        deletion.keepsSiblings ? APILimits.siblingDeletesInFlight : APILimits.deletesInFlight
+      let report = await deletion.delete(keys, atOnce: atOnce, within: .time(time))
       deleted += report.deleted + report.partlyDeleted.count
       failure = report.failure
       if report.isHeld { isHeld = true }

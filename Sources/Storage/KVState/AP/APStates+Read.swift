@@ -134,7 +134,7 @@ struct APView<View: StateView> {
     var records: [KeyedRecord] = []
     var bytes = 0
     let rows: [Bytes] = names.map { key.record($0.keyspace, $0.key) }
-    let scanned: [Bytes?] = try DenseRows.scan(rows, bytes: limits.apPageBytes) { view }
+    let scanned: [Bytes?] = try DenseRows.scan(rows[...], bytes: limits.apPageBytes) { view }
     for (at, name) in names.enumerated() where !dropped.contains(name.keyspace) {
       let found: APRecord? = try find(name, known: at < scanned.count ? scanned[at] : nil)
       guard let record = found.map({ KeyedRecord(name, $0) }) else { continue }

@@ -16,13 +16,6 @@ package struct ShortPage: Sendable {
     self.mergedPage = mergedPage
   }
 
-  fileprivate var command: ScanCommand {
-    var scan = ScanCommand(
-      keyspace: range.keyspace, from: range.from, to: range.to, descending: range.descending,
-      keysOnly: false, limit: range.limit)
-    scan.mergedPage = mergedPage
-    return scan
-  }
 }
 
 /// Reads short pages from one view. Consecutive pages of the same scan end at a `ScanBoundary`, as
@@ -52,8 +45,8 @@ struct ShortPages<View: StateView> {
   /// Reads the first page, and the following ones of its scan.
   private mutating func readScan(from pages: ArraySlice<ShortPage>) throws(StorageError) {
     let first: ShortPage = pages[pages.startIndex]
-    let scan: ScanCommand = first.command
-    var boundary = ScanBoundary(scan)
+    var boundary = ScanBoundary(
+      first.mergedPage, descending: first.range.descending, limit: first.range.limit)
     for at in pages.indices {
       let page: ShortPage = pages[at]
       // A repeated partition belongs to another scan, and could have the boundary's own key.
@@ -61,10 +54,8 @@ struct ShortPages<View: StateView> {
         page.mergedPage == first.mergedPage,
         !pages[..<at].contains(where: { $0.partition == page.partition })
       else { break }
-      let rest: ScanCommand = boundary.narrowed(scan)
       var range: RecordRange = page.range
-      range.from = rest.from
-      range.to = rest.to
+      boundary.narrow(from: &range.from, to: &range.to)
       let response: APQueryResponse = try APView(page.partition, view, limits).run(.page(range))
       responses.append(response)
       guard case .page(let records, _) = response.result else { continue }

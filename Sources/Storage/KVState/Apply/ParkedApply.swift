@@ -128,7 +128,7 @@ extension StateMachines {
   package func lookUp(_ keys: ArraySlice<Bytes>) throws(StorageError) -> LookedUpRecords {
     var found = LookedUpRecords()
     var bytes = 0
-    let scanned: [Bytes?] = try DenseRows.scan(Array(keys), bytes: StateLimits.applyLookupBytes) {
+    let scanned: [Bytes?] = try DenseRows.scan(keys, bytes: StateLimits.applyLookupBytes) {
       () throws(StorageError) in try store.makeView(forScansOf: keys.count, fillsCache: true)
     }
     for (at, key) in keys.enumerated() {

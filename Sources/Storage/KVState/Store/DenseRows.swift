@@ -6,11 +6,12 @@ enum DenseRows {
   /// Returns the values of the first rows, with `nil` for an absent one. The caller must look up
   /// the others. The result is empty unless the rows are many and in ascending order.
   static func scan<View: StateView>(
-    _ rows: [Bytes], bytes limit: Int, in view: () throws(StorageError) -> View
+    _ keys: ArraySlice<Bytes>, bytes limit: Int, in view: () throws(StorageError) -> View
   ) throws(StorageError) -> [Bytes?] {
-    guard rows.count > StateLimits.scanStepsPerLookup,
-      rows.indices.dropFirst().allSatisfy({ rows[$0 - 1] < rows[$0] })
+    guard keys.count > StateLimits.scanStepsPerLookup,
+      keys.indices.dropFirst().allSatisfy({ keys[$0 - 1] < keys[$0] })
     else { return [] }
+    let rows = Array(keys)
     var found: [Bytes?] = []
     var steps: Int = 0
     var bytes: Int = 0

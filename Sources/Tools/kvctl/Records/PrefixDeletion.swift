@@ -23,8 +23,8 @@ enum PrefixDeletion {
     let options = try context.options()
     let prefix = try prefix(context, in: options.keyspace)
     let map: ClusterMap = try await context.client.map(context.baseOptions.core()).map
-    var deletion = BulkDeletion(context.client, options, in: map)
-    deletion.keysInFlight = keysInFlight.lowerBound
+    let deletion = BulkDeletion(context.client, options, in: map)
+    var atOnce: Int = keysInFlight.lowerBound
     var pages = ScanPages(keysWithPrefix: prefix, context.client, deletion.options)
     var progress = Progress("del")
     var deleted = 0
@@ -43,20 +43,24 @@ enum PrefixDeletion {
       while let keys: [Bytes] = try await refused.isEmpty ? round(of: &pages) : refused {
         refused = []
         let start: ContinuousClock.Instant = .now
-        let report = await deletion.delete(keys, within: .passes(siblingPasses))
+        let report = await deletion.delete(keys, atOnce: atOnce, within: .passes(siblingPasses))
         deleted += report.deleted
         if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
-        if let failure: KVError = report.failure {
-          guard failure.outcome == .rejected, deletion.keysInFlight > keysInFlight.lowerBound
-          else { throw failure }
+        if var failure: KVError = report.failure {
+          guard failure.outcome == .rejected, atOnce > keysInFlight.lowerBound else {
+            if let key: Bytes = report.failedKey {
+              failure.message = "cannot delete '\(context.cell(key))': \(failure.message)"
+            }
+            throw failure
+          }
           // The window may have caused the refusal, for example after the cluster has slowed down.
-          deletion.keysInFlight = keysInFlight.lowerBound
+          atOnce = keysInFlight.lowerBound
           let done: Set<Bytes> = Set(report.confirmed.map(\.key))
           refused = keys.filter { !done.contains($0) }
           continue
         }
-        deletion.keysInFlight = window(
+        atOnce = window(
           afterKeys: keys.count, bytes: report.readBytes, in: .now - start, timeout: context.timeout
         )
         if let key = report.partlyDeleted.last {
