@@ -21,10 +21,9 @@ final class BlockScanner: @unchecked Sendable {
   /// The end offsets of the keys and values in the current block.
   private var ends: [(key: Int, value: Int)] = []
 
-  init(_ database: Database, at snapshot: OpaquePointer?, descending: Bool, fillsCache: Bool) {
+  init(_ database: Database, at snapshot: OpaquePointer?, descending: Bool) {
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, fillsCache ? 1 : 0)
     // The event loop may release the last view, and must not delete the files that it pinned.
     unsafe rocksdb_readoptions_set_background_purge_on_iterator_cleanup(options.raw, 1)
     // An iterator that is created without bounds ignores later ones.

@@ -114,9 +114,9 @@ package final class RocksStore: StateStore, Sendable {
     RocksView(database, ticket: try writer.drain())
   }
 
-  package func makeView(forScansOf rows: Int, fillsCache: Bool) throws(StorageError) -> RocksView {
+  package func makeView(forScansOf rows: Int) throws(StorageError) -> RocksView {
     RocksView(
-      database, ticket: try writer.drain(), rowsPerScan: max(1, rows), fillsCache: fillsCache)
+      database, ticket: try writer.drain(), rowsPerScan: max(1, rows))
   }
 
   package func makeLoader() -> RocksLoader {

@@ -37,23 +37,21 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let ticket: UInt64
   /// The rows that each scan is expected to read, if rows may share buffers.
   private let rowsPerScan: Int?
-  private let fillsCache: Bool
   /// The scanner of the last scan, unless a scan is using it.
   private let idleScanner = Locked<BlockScanner?>(nil)
   private var cancellation: ReadCancellation?
 
   convenience init(
-    _ database: Database, ticket: UInt64, rowsPerScan: Int? = nil, fillsCache: Bool = false
+    _ database: Database, ticket: UInt64, rowsPerScan: Int? = nil
   ) {
-    self.init(RocksSnapshot(database), ticket, rowsPerScan: rowsPerScan, fillsCache: fillsCache)
+    self.init(RocksSnapshot(database), ticket, rowsPerScan: rowsPerScan)
   }
 
-  private init(_ snapshot: RocksSnapshot, _ ticket: UInt64, rowsPerScan: Int?, fillsCache: Bool) {
+  private init(_ snapshot: RocksSnapshot, _ ticket: UInt64, rowsPerScan: Int?) {
     database = snapshot.database
     self.snapshot = snapshot
     self.ticket = ticket
     self.rowsPerScan = rowsPerScan
-    self.fillsCache = fillsCache
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot.raw)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot.raw)
     unsafe rocksdb_readoptions_set_fill_cache(uncached.raw, 0)
@@ -67,8 +65,8 @@ package final class RocksView: StateView, @unchecked Sendable {
     }
   }
 
-  package func fork(forScansOf rows: Int?, fillsCache: Bool) -> RocksView {
-    RocksView(snapshot, ticket, rowsPerScan: rows, fillsCache: fillsCache)
+  package func fork(forScansOf rows: Int?) -> RocksView {
+    RocksView(snapshot, ticket, rowsPerScan: rows)
   }
 
   /// The C API cannot interrupt one step of an iterator, which skips all consecutive deleted rows.
@@ -113,14 +111,14 @@ package final class RocksView: StateView, @unchecked Sendable {
       let idle = idleScanner.withLock { $0?.descending == descending ? $0.take() : nil }
       let scanner =
         unsafe idle
-        ?? BlockScanner(database, at: snapshot.raw, descending: descending, fillsCache: fillsCache)
+        ?? BlockScanner(database, at: snapshot.raw, descending: descending)
       try scanner.scan(
         from: from, to: to, expectedRows: rowsPerScan, until: cancellation, visit: visit)
       return idleScanner.withLock { $0 = scanner }
     }
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot.raw)
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, fillsCache ? 1 : 0)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, rowsPerScan == nil ? 0 : 1)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)
       var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)

@@ -34,7 +34,7 @@ struct RecordPage {
       limit: min(max(scan.limit, 0), Limits.pageRecords), keysOnly: scan.keysOnly,
       descending: scan.descending, group: stateKey.group, pending: pending[...])
     if scan.isCounted { page.runs = Runs() }
-    page.records.reserveCapacity(min(page.limit, StateLimits.cachedScanRecords.group))
+    page.records.reserveCapacity(min(page.limit, StateLimits.reservedPageRecords))
     try view.scan(
       from: from, to: to ?? stateKey.records(of: scan.keyspace).to, descending: scan.descending
     ) { page.add(StateKey.userKey(in: $0), stored: $1, expired, view) }

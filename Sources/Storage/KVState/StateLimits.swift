@@ -49,9 +49,9 @@ package enum StateLimits {
   /// The event loop serves a multi-get up to this size if its records are in memory. A larger one
   /// runs on another thread.
   static var multiGetInMemory: (keys: Int, bytes: Int) { (32, 64 << 10) }
-  /// A client's scan fills the store's block cache if it asks for at most this many records.
-  static var cachedScanRecords: (group: Int, view: Int) { (16, 320) }
-  /// An ap page of at most this many records shares a view with others, and fills the block cache.
+  /// The records for which a page reserves room at first.
+  static var reservedPageRecords: Int { 128 }
+  /// An ap page of at most this many records shares a view with others.
   static var sharedPageRecords: Int { 32 }
   /// A page of a counted scan ends once it has passed records of this size.
   static var countedBytes: Int { 4 << 20 }

@@ -175,6 +175,19 @@ extension PublishedGroup {
   }
 }
 
+extension ReadCommand {
+  /// The rows that each of the command's scans probably reads.
+  fileprivate var rowsPerScan: Int? {
+    switch self {
+    // One more row shows whether the page is the last.
+    case .scan(let scan): min(scan.limit, Limits.pageRecords) + 1
+    // The search for a replaced record needs only one row.
+    case .history(_, .operation(.range), _): 1
+    default: nil
+    }
+  }
+}
+
 extension StateMachines {
   /// Reads from the group's current state. Returns `nil` if that may need file I/O, if `command`
   /// is a scan or exceeds `StateLimits.multiGetInMemory`, if the group is not open, or if `cut` has
@@ -277,11 +290,11 @@ extension StateMachines {
     in cut: CutReader? = nil
   ) throws(StorageError) -> PinnedRead<Store>? {
     while let state = published.withLock({ $0[group] }) {
-      let view = try makeView(for: command, groups: 1)
+      let view = try makeView(for: command)
       guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
       var planner = cut.map(self.planner)
       let plan = try planner?.plan(command, of: group, state)
-      let saved = plan?.saved.map { fork($0, for: command, groups: 1) }
+      let saved = plan?.saved.map { fork($0, for: command) }
       var read = PinnedRead(
         saved ?? view, group, command, plan?.saved?.state ?? state,
         HistoryRead(store: store, counts: counts))
@@ -306,44 +319,24 @@ extension StateMachines {
     let forks = scans.savedViews.map { saved -> Store.View? in
       guard let saved else { return nil }
       if last?.saved.view !== saved.view {
-        last = (saved, fork(saved, for: reads[0].command, groups: reads.count))
+        last = (saved, fork(saved, for: reads[0].command))
       }
       return last?.fork
     }
-    let view = try makeView(for: reads[0].command, groups: reads.count)
+    let view = try makeView(for: reads[0].command)
     return PinnedScans(view: view, scans: scans, forks: forks, clock: clock)
   }
 
-  private func makeView(for command: ReadCommand, groups: Int) throws(StorageError) -> Store.View {
-    guard let (rows, fillsCache) = Self.scans(of: command, groups: groups) else {
-      return try store.makeView()
-    }
-    return try store.makeView(forScansOf: rows, fillsCache: fillsCache)
+  private func makeView(for command: ReadCommand) throws(StorageError) -> Store.View {
+    guard let rows: Int = command.rowsPerScan else { return try store.makeView() }
+    return try store.makeView(forScansOf: rows)
   }
 
-  private func fork(_ saved: SavedView, for command: ReadCommand, groups: Int) -> Store.View {
+  private func fork(_ saved: SavedView, for command: ReadCommand) -> Store.View {
     guard let view = saved.view as? Store.View else {
       preconditionFailure("a saved view is a \(type(of: saved.view)), not a \(Store.View.self)")
     }
-    let scans = Self.scans(of: command, groups: groups)
-    return view.fork(forScansOf: scans?.rows, fillsCache: scans?.fillsCache ?? false)
-  }
-
-  private static func scans(of command: ReadCommand, groups: Int) -> (rows: Int, fillsCache: Bool)?
-  {
-    switch command {
-    case .scan(let scan):
-      // Long scans would evict the blocks that point reads need.
-      let cached = StateLimits.cachedScanRecords
-      let limit = min(scan.limit, Limits.pageRecords)
-      let isShort = limit <= cached.group && limit * groups <= cached.view
-      // One more row shows whether the page is the last.
-      return (limit + 1, isShort)
-    case .history(_, .operation(.range), _):
-      // The search for a replaced record needs only one row.
-      return (1, false)
-    default: return nil
-    }
+    return view.fork(forScansOf: command.rowsPerScan)
   }
 
   /// Performs a whole read and returns the result without the applied index. With the `memory` tier

@@ -73,8 +73,8 @@ import Testing
 
     func observe(_ cancellation: ReadCancellation) { base.observe(cancellation) }
 
-    func fork(forScansOf rows: Int?, fillsCache: Bool) -> RecordingView {
-      RecordingView(base.fork(forScansOf: rows, fillsCache: fillsCache))
+    func fork(forScansOf rows: Int?) -> RecordingView {
+      RecordingView(base.fork(forScansOf: rows))
     }
 
     func get(_ key: Bytes) throws(StorageError) -> Bytes? { try base.get(key) }

@@ -88,15 +88,15 @@ import Testing
     func body<F: StoreFixture>(_ fixture: F) throws {
       let store = fixture.store
       try store.put("k", "old")
-      let saved = try store.makeView().fork(forScansOf: nil, fillsCache: false)
+      let saved = try store.makeView().fork(forScansOf: nil)
       try store.put("k", "new")
       try store.flush()
-      let cancelled = saved.fork(forScansOf: 2, fillsCache: true)
+      let cancelled = saved.fork(forScansOf: 2)
       let cancellation = ReadCancellation()
       cancelled.observe(cancellation)
       cancellation.cancel()
       #expect(throws: StorageError.self) { try cancelled.get("k") }
-      let fork = saved.fork(forScansOf: 2, fillsCache: true)
+      let fork = saved.fork(forScansOf: 2)
       #expect(try fork.all(from: "a", to: "z") == [Pair("k", "old")] && fork.get("k") == "old")
     }
     try body(kind.make())

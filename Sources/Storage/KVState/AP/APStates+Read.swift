@@ -30,7 +30,7 @@ extension APStates {
   {
     // One more row shows whether a page is the last.
     let rows: Int = 1 + (pages.first?.range.limit ?? 0)
-    let view = try store.makeView(forScansOf: rows, fillsCache: true)
+    let view = try store.makeView(forScansOf: rows)
     if let cancellation { view.observe(cancellation) }
     return try ShortPages.read(pages, in: view, limits)
   }

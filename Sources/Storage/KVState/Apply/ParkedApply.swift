@@ -129,7 +129,7 @@ extension StateMachines {
     var found = LookedUpRecords()
     var bytes = 0
     let scanned: [Bytes?] = try DenseRows.scan(keys, bytes: StateLimits.applyLookupBytes) {
-      () throws(StorageError) in try store.makeView(forScansOf: keys.count, fillsCache: true)
+      () throws(StorageError) in try store.makeView(forScansOf: keys.count)
     }
     for (at, key) in keys.enumerated() {
       let known: StateLookup? = at < scanned.count ? scanned[at].map { .value($0) } ?? .absent : nil

@@ -160,7 +160,7 @@ package final class MemoryStateView: StateView, @unchecked Sendable {
 
   package func observe(_ cancellation: ReadCancellation) { self.cancellation = cancellation }
 
-  package func fork(forScansOf _: Int?, fillsCache _: Bool) -> MemoryStateView {
+  package func fork(forScansOf _: Int?) -> MemoryStateView {
     MemoryStateView(map)
   }
 

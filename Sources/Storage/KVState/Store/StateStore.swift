@@ -76,8 +76,8 @@ package protocol StateStore: AnyObject {
   /// Returns a point-in-time view of the store. Later writes do not affect the view.
   func makeView() throws(StorageError) -> View
   /// Returns a view for scans that will read about `rows` rows each. A key or value may share a
-  /// buffer with its neighbors. With `fillsCache`, the blocks that they read stay in the cache.
-  func makeView(forScansOf rows: Int, fillsCache: Bool) throws(StorageError) -> View
+  /// buffer with its neighbors. The blocks that they read stay in the cache.
+  func makeView(forScansOf rows: Int) throws(StorageError) -> View
   /// Creates a loader without doing any file I/O.
   func makeLoader() -> Loader
   /// Blocks until all earlier writes are durable.
@@ -99,7 +99,7 @@ extension StateStore {
     try get(key, tier: .memory)
   }
 
-  package func makeView(forScansOf _: Int, fillsCache _: Bool) throws(StorageError) -> View {
+  package func makeView(forScansOf _: Int) throws(StorageError) -> View {
     try makeView()
   }
 }
@@ -116,7 +116,7 @@ package protocol StateView: AnyObject {
   func observe(_ cancellation: ReadCancellation)
   /// Returns a view of the same state with a cancellation of its own. Without `rows`, it is like
   /// one of `StateStore.makeView()`.
-  func fork(forScansOf rows: Int?, fillsCache: Bool) -> Self
+  func fork(forScansOf rows: Int?) -> Self
 }
 
 extension StateView {

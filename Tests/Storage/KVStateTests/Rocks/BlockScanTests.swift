@@ -42,7 +42,7 @@ import Testing
       try store.write { $0.deleteRange(from: "k1100", to: "k1150") }
       model = model.filter { $0.key < "k1100" || $0.key >= "k1150" }
     }
-    let view = try store.makeView(forScansOf: Int(seed), fillsCache: seed % 2 == 0)
+    let view = try store.makeView(forScansOf: Int(seed))
     try store.put("k1200", "later")
     let sorted = model.sorted { $0.key < $1.key }.map { [$0.key, $0.value] }
     for scan in 0..<300 {

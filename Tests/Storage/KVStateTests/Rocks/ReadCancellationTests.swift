@@ -34,7 +34,7 @@ import Testing
     let directory = try TemporaryDirectory()
     let store = try RocksStore(path: directory.url.path)
     for number in 100..<200 { try store.put(Bytes("k\(number)"), "v") }
-    let view = try store.makeView(forScansOf: 1, fillsCache: false)
+    let view = try store.makeView(forScansOf: 1)
     let cancellation = ReadCancellation()
     view.observe(cancellation)
     var rows = 0

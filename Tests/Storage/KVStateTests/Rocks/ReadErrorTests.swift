@@ -67,7 +67,7 @@ import Testing
   private func expectScanToFail(_ store: RocksStore, descending: Bool, with text: String) {
     for isShort in [false, true] {
       let error = #expect(throws: StorageError.self) {
-        let view = try isShort ? store.makeView(forScansOf: 3, fillsCache: true) : store.makeView()
+        let view = try isShort ? store.makeView(forScansOf: 3) : store.makeView()
         try view.scan(from: isShort ? "0" : "", to: "z", descending: descending) { _, _ in true }
       }
       #expect(error?.description.contains(text) != false, "\(String(describing: error))")
