@@ -96,20 +96,28 @@ package enum JSON: Hashable, Sendable {
       special |= (byte < 32 ? 1 : 0) | (byte == 127 ? 1 : 0)
     }
     guard special > 0 else { return out.append(contentsOf: text.utf8) }
-    let digits = Array("0123456789abcdef".utf8)
-    for byte in text.utf8 {
-      switch byte {
-      case UInt8(ascii: "\""): out += "\\\"".utf8
-      case UInt8(ascii: "\\"): out += "\\\\".utf8
-      case UInt8(ascii: "\n"): out += "\\n".utf8
-      case UInt8(ascii: "\r"): out += "\\r".utf8
-      case UInt8(ascii: "\t"): out += "\\t".utf8
-      case 0..<32, 127:
-        out += "\\u00".utf8
-        out.append(digits[Int(byte >> 4)])
-        out.append(digits[Int(byte & 15)])
-      default: out.append(byte)
+    var escapes: Int = 0
+    for at in bytes.indices where mustEscape(bytes[at]) { escapes += 1 }
+    out.append(addingCapacity: bytes.count + 5 * escapes) { room in
+      for at in bytes.indices {
+        if mustEscape(bytes[at]) { escape(bytes[at], into: &room) } else { room.append(bytes[at]) }
       }
+    }
+  }
+
+  /// Appends up to six bytes.
+  private static func escape(_ byte: UInt8, into room: inout OutputSpan<UInt8>) {
+    room.append(UInt8(ascii: "\\"))
+    switch byte {
+    case UInt8(ascii: "\""), UInt8(ascii: "\\"): room.append(byte)
+    case UInt8(ascii: "\n"): room.append(UInt8(ascii: "n"))
+    case UInt8(ascii: "\r"): room.append(UInt8(ascii: "r"))
+    case UInt8(ascii: "\t"): room.append(UInt8(ascii: "t"))
+    default:
+      room.append(UInt8(ascii: "u"))
+      room.append(repeating: UInt8(ascii: "0"), count: 2)
+      room.append(UInt8(ascii: "0") + byte >> 4)
+      room.append(byte & 15 + (byte & 15 < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10))
     }
   }
 }
