@@ -82,11 +82,16 @@ struct RecordCache: Sendable {
     store(key, hash, value, at: victim(for: hash))
   }
 
-  /// Records a write. A `nil` value is a delete.
-  mutating func update(_ key: Bytes, hash: UInt64, to value: Bytes?) {
+  /// Returns the slot of the key's outdated row, if there is one.
+  private mutating func noteChange(of key: Bytes, hash: UInt64) -> Int? {
     ticket += 1
     changedAt[stripe(hash)] = ticket
-    guard let at = find(key, hash), !StateFault.recordCacheStale.isPlanted else { return }
+    return StateFault.recordCacheStale.isPlanted ? nil : find(key, hash)
+  }
+
+  /// Records a write. A `nil` value is a delete.
+  mutating func update(_ key: Bytes, hash: UInt64, to value: Bytes?) {
+    guard let at: Int = noteChange(of: key, hash: hash) else { return }
     guard let value, key.count + value.count <= largestRow else { return evict(at) }
     guard slots[at].row.count == key.count + value.count else {
       return store(key, hash, value, at: at)
@@ -107,9 +112,9 @@ struct RecordCache: Sendable {
     for position in (0..<batch.count).reversed() {
       switch batch[position] {
       case .put(let key, _):
-        let hash: UInt64 = XXH3.hash(key)
-        if find(key, hash) != nil { evicted.append(position) }
-        update(key, hash: hash, to: nil)
+        guard let at: Int = noteChange(of: key, hash: XXH3.hash(key)) else { continue }
+        evict(at)
+        evicted.append(position)
       case .delete(let key): update(key, hash: XXH3.hash(key), to: nil)
       case .deleteRange(let from, let to): invalidate(from: from, to: to)
       }

@@ -160,16 +160,18 @@ struct Composites: Sendable {
   /// Records the results of one request of a multi-get. `positions` holds the index of each result
   /// in the caller's key list. Returns `false` if `outcome` is not a successful multi-get result.
   mutating func receive(_ outcome: Outcome, at positions: [Int32], for slot: Int32) -> Bool {
-    switch (take(slot), outcome) {
-    case (.gets(var all), .records(let answers, let receipts)):
+    switch outcome {
+    case .records(let answers, let receipts):
+      guard case .gets(var all) = slots[Int(slot)].progress else { return false }
+      slots[Int(slot)].progress = .free
       all.add(answers, at: positions, receipts)
       slots[Int(slot)].progress = .gets(all)
-    case (.apGets(var all), .valuesOfKeys(let answers, let receipts)):
+    case .valuesOfKeys(let answers, let receipts):
+      guard case .apGets(var all) = slots[Int(slot)].progress else { return false }
+      slots[Int(slot)].progress = .free
       all.add(answers, at: positions, receipts)
       slots[Int(slot)].progress = .apGets(all)
-    case (let progress, _):
-      slots[Int(slot)].progress = progress
-      return false
+    default: return false
     }
     return true
   }

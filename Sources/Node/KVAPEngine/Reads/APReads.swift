@@ -139,14 +139,10 @@ struct APReads: Sendable {
     _ page: ScanOperation.Page, to number: UInt64, in set: QuorumSet, peers: borrowing PeerTable,
     counting usage: inout ResourceUsage
   ) -> [(APMessage.Body, ReplicaID)] {
-    guard var scan = scans[number], scan.quorum.epoch == quorumEpoch else { return [] }
-    let held = scan.heldBytes
-    scan.add(page)
-    usage.heldReadBytes.add(scan.heldBytes - held)
-    let actions =
-      page.replica == set.own ? scan.queryOthers(for: number, in: set, peers: peers) : []
-    scans[number] = scan
-    return actions
+    guard scans[number]?.status().quorum.epoch == quorumEpoch else { return [] }
+    usage.heldReadBytes.add(scans[number]?.add(page) ?? 0)
+    guard page.replica == set.own else { return [] }
+    return scans[number]?.queryOthers(for: number, in: set, peers: peers) ?? []
   }
 
   mutating func repairAcknowledged(for number: UInt64, by replica: ReplicaID, clock: HybridTime) {
@@ -171,7 +167,7 @@ struct APReads: Sendable {
   ) {
     let set = local.set
     let time = shared.clocks.expiryTime()
-    guard !scans.isEmpty, scans[number]?.quorum.epoch == quorumEpoch else {
+    guard !scans.isEmpty, scans[number]?.status().quorum.epoch == quorumEpoch else {
       guard let result = keys[number]?.mergedResult(at: time, set) else { return }
       return finish(number, with: result, on: &local, using: &shared, into: &outputs)
     }
@@ -342,15 +338,16 @@ struct APReads: Sendable {
       actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }
     }
     for number in scans.numbers {
-      guard var scan = scans[number] else { continue }
+      guard let status: ScanOperation.Status = scans[number]?.status() else { continue }
       if let error = failure(
-        in: scan.range.keyspace, scan.quorum, at: scan.request.level, until: scan.request.deadline)
+        in: status.keyspace, status.quorum, at: status.level, until: status.deadline),
+        let scan: ScanOperation = scans.remove(number)
       {
-        scans.remove(number)
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append((scan.caller, error))
-      } else if scan.responders.contains(set.own),
-        isSlow(scan.quorum, usual: usualLatency.scan, until: scan.request.deadline, now: now)
+      } else if status.hasPage,
+        isSlow(status.quorum, usual: usualLatency.scan, until: status.deadline, now: now),
+        var scan: ScanOperation = scans[number]
       {
         actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
         questions += scan.retransmit(number, delay: peers.network.delay, now: now)

@@ -45,6 +45,16 @@ struct ScanOperation: Sendable {
     var dueAt = Instant.zero
   }
 
+  /// The fields that decide about timeouts.
+  struct Status {
+    let keyspace: KeyspaceID
+    let quorum: ReadQuorum
+    let level: Consistency
+    let deadline: Instant
+    /// The first page is the coordinator's own, because it asks the others only afterward.
+    let hasPage: Bool
+  }
+
   /// Minimum time before a write-back is retransmitted.
   private static let repairTimeout = TimeAmount.milliseconds(100)
 
@@ -80,6 +90,13 @@ struct ScanOperation: Sendable {
   var responders: [ReplicaID] { pages.map(\.replica) }
   var hasFirstAskedResponded: Bool { pages.contains { $0.replica == queried.first } }
 
+  /// It is `mutating` only so that the scan is not copied.
+  mutating func status() -> Status {
+    Status(
+      keyspace: range.keyspace, quorum: quorum, level: request.level, deadline: request.deadline,
+      hasPage: !pages.isEmpty)
+  }
+
   /// Ends the range with `key`, as the local page does. It must precede that page, so that the
   /// other replicas are asked for no more.
   mutating func end(at key: Bytes) {
@@ -87,11 +104,15 @@ struct ScanOperation: Sendable {
     if range.descending { range.from = key } else { range.to = KeyOrder.successor(of: key) }
   }
 
-  mutating func add(_ page: Page) {
-    guard !pages.contains(where: { $0.replica == page.replica }) else { return }
+  /// Returns the bytes that the page adds to `heldBytes`.
+  @discardableResult
+  mutating func add(_ page: Page) -> Int {
+    guard !pages.contains(where: { $0.replica == page.replica }) else { return 0 }
+    let bytes: Int = needed > 1 ? page.records.reduce(0) { $0 + $1.size } : 0
     pages.append(page)
-    if needed > 1 { heldBytes += page.records.reduce(0) { $0 + $1.size } }
+    heldBytes += bytes
     if let merged { planRepair(of: page, merged) }
+    return bytes
   }
 
   /// Returns the requests for the other replicas that the consistency level requires. In the joint
