@@ -30,7 +30,7 @@ package struct BulkDeletion: Sendable {
     package var isHeld = false
     /// An unknown outcome takes precedence over a rejection.
     package var failure: KVError?
-    /// The key whose delete has met `failure`.
+    /// The key whose delete failed with `failure`.
     package var failedKey: Bytes?
     /// The size of the siblings that were read.
     package var readBytes: Int = 0

@@ -115,8 +115,7 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func makeView(forScansOf rows: Int) throws(StorageError) -> RocksView {
-    RocksView(
-      database, ticket: try writer.drain(), rowsPerScan: max(1, rows))
+    RocksView(database, ticket: try writer.drain(), rowsPerScan: max(1, rows))
   }
 
   package func makeLoader() -> RocksLoader {

@@ -41,9 +41,7 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let idleScanner = Locked<BlockScanner?>(nil)
   private var cancellation: ReadCancellation?
 
-  convenience init(
-    _ database: Database, ticket: UInt64, rowsPerScan: Int? = nil
-  ) {
+  convenience init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil) {
     self.init(RocksSnapshot(database), ticket, rowsPerScan: rowsPerScan)
   }
 
@@ -109,19 +107,19 @@ package final class RocksView: StateView, @unchecked Sendable {
     let isExact = !database.rangeTombstones.withLock { $0.mayCover(from: from, to: to) }
     if let rowsPerScan, isExact, !from.isEmpty {
       let idle = idleScanner.withLock { $0?.descending == descending ? $0.take() : nil }
-      let scanner =
-        unsafe idle
-        ?? BlockScanner(database, at: snapshot.raw, descending: descending)
+      let scanner = unsafe idle ?? BlockScanner(database, at: snapshot.raw, descending: descending)
       try scanner.scan(
         from: from, to: to, expectedRows: rowsPerScan, until: cancellation, visit: visit)
       return idleScanner.withLock { $0 = scanner }
     }
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot.raw)
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, rowsPerScan == nil ? 0 : 1)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)
       var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)
+      // If both iterators filled the cache, the second would mark each block as read again.
+      unsafe rocksdb_readoptions_set_fill_cache(options.raw, rowsPerScan == nil ? 0 : 1)
       let rows = RocksIterator(database, options, descending: descending, hidesDeletedRanges: false)
       while rows.isValid {
         try cancellation?.check()

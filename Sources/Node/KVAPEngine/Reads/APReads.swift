@@ -338,21 +338,16 @@ struct APReads: Sendable {
       actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }
     }
     for number in scans.numbers {
-      guard let status: ScanOperation.Status = scans[number]?.status() else { continue }
-      if let error = failure(
-        in: status.keyspace, status.quorum, at: status.level, until: status.deadline),
-        let scan: ScanOperation = scans.remove(number)
+      guard let scan: ScanOperation.Status = scans[number]?.status() else { continue }
+      if let error = failure(in: scan.keyspace, scan.quorum, at: scan.level, until: scan.deadline),
+        let failed: ScanOperation = scans.remove(number)
       {
-        usage.heldReadBytes.release(scan.heldBytes)
-        failures.append((scan.caller, error))
-      } else if status.hasPage,
-        isSlow(status.quorum, usual: usualLatency.scan, until: status.deadline, now: now),
-        var scan: ScanOperation = scans[number]
+        usage.heldReadBytes.release(failed.heldBytes)
+        failures.append((failed.caller, error))
+      } else if scan.hasPage,
+        isSlow(scan.quorum, usual: usualLatency.scan, until: scan.deadline, now: now)
       {
-        actions += scan.dueRepairs(number, delay: peers.network.delay, now: now)
-        questions += scan.retransmit(number, delay: peers.network.delay, now: now)
-        questions += scan.queryMore(set.count, for: number, in: set, peers: peers)
-        scans[number] = scan
+        actions += scans[number]?.hedge(number, in: set, peers: peers, now: now) ?? []
       }
     }
     return (actions + questions.map { .send($0, to: $1) }, failures)

@@ -123,20 +123,27 @@ struct ScanOperation: Sendable {
     queryMore(set.isJoint ? set.count : needed - 1, for: number, in: set, peers: peers)
   }
 
-  mutating func queryMore(
+  private mutating func queryMore(
     _ count: Int, for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable
   ) -> [(APMessage.Body, ReplicaID)] {
     guard needed > 1 else { return [] }
     return queried.next(count, of: set, peers).map { (.page(operation: number, range), $0) }
   }
 
-  /// Returns retransmissions for the replicas that have not responded, in case a message was lost.
-  mutating func retransmit(_ number: UInt64, delay: TimeAmount, now: Instant)
-    -> [(APMessage.Body, ReplicaID)]
+  /// Returns the messages of a slow scan. It repeats those that may have been lost, and queries
+  /// all further replicas.
+  mutating func hedge(_ number: UInt64, in set: QuorumSet, peers: borrowing PeerTable, now: Instant)
+    -> [ReplicaAction]
   {
-    queried.dueForRetry(responders, delay: delay, now: now).map {
-      (.page(operation: number, range), $0)
+    let delay: TimeAmount = peers.network.delay
+    var actions: [ReplicaAction] = dueRepairs(number, delay: delay, now: now)
+    for replica in queried.dueForRetry(responders, delay: delay, now: now) {
+      actions.append(.send(.page(operation: number, range), to: replica))
     }
+    for (query, replica) in queryMore(set.count, for: number, in: set, peers: peers) {
+      actions.append(.send(query, to: replica))
+    }
+    return actions
   }
 
   // MARK: Read repair

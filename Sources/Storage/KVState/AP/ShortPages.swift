@@ -15,7 +15,6 @@ package struct ShortPage: Sendable {
     self.range = range
     self.mergedPage = mergedPage
   }
-
 }
 
 /// Reads short pages from one view. Consecutive pages of the same scan end at a `ScanBoundary`, as
