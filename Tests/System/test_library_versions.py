@@ -27,7 +27,7 @@ class FakeSystem:
         for name, (_, minimum) in VERSIONS.items():
             self.set_library(name, minimum)
         self.set_package("libc6-dev", "2.34-0ubuntu3")
-        self.set_program("swift", '[ "$1" = --version ] && echo Swift version 6.2')
+        self.set_program("swift", '[ "$1" = --version ] && echo Swift version 6.3')
         self.set_program("swiftc", "false")
         self.set_program("apt-get", "false")
         query = f'case $2 in *Status*) echo installed ;; *) cat "{folder}/$3" ;; esac'
