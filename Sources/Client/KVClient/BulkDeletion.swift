@@ -30,8 +30,8 @@ package struct BulkDeletion: Sendable {
     package var isHeld = false
     /// An unknown outcome takes precedence over a rejection.
     package var failure: KVError?
-    /// The key whose delete failed with `failure`.
-    package var failedKey: Bytes?
+    /// The keys whose deletes were rejected or have an unknown outcome.
+    package var failedKeys: [Bytes] = []
     /// The size of the siblings that were read.
     package var readBytes: Int = 0
 
@@ -48,9 +48,8 @@ package struct BulkDeletion: Sendable {
       readBytes += other.readBytes
       if other.isHeld { isHeld = true }
       if !other.isComplete { isComplete = false }
-      guard failure?.outcome != .unknown, other.failure != nil else { return }
-      failure = other.failure
-      failedKey = other.failedKey
+      failedKeys += other.failedKeys
+      if failure?.outcome != .unknown { failure = other.failure ?? failure }
     }
   }
 
@@ -104,7 +103,7 @@ package struct BulkDeletion: Sendable {
       if case .applied(.deleted, _) = outcome {
         report.confirmed.append((key, outcome))
       } else {
-        report.add(Report(isComplete: false, failure: KVError(outcome), failedKey: key))
+        report.add(Report(isComplete: false, failure: KVError(outcome), failedKeys: [key]))
       }
     }
     return report
@@ -117,7 +116,7 @@ package struct BulkDeletion: Sendable {
     func unfinished(_ failure: KVError?) -> Report {
       Report(
         partlyDeleted: passes > 0 ? [key] : [], isComplete: false, isHeld: report.isHeld,
-        failure: failure, failedKey: key)
+        failure: failure, failedKeys: failure == nil ? [] : [key])
     }
     repeat {
       var siblings = 0

@@ -1,5 +1,6 @@
 import KVAccess
 import KVBase
+import KVClient
 import KVCommand
 import KVCommandLine
 import KVFrontEnd
@@ -106,5 +107,13 @@ import Testing
     let window: Int = PrefixDeletion.window(
       afterKeys: 1024, bytes: bytes, in: .seconds(seconds), timeout: .seconds(5))
     #expect(window == expected)
+  }
+}
+
+@Suite struct DeletionMessageTests {
+  @Test func anUnknownOutcomeIsNotReportedAsAFailedDelete() {
+    let timeout = KVError(.unknown, .deadlineExceeded, "timed out; read the keys first")
+    let message = PrefixDeletion.naming(["b", "a", "c"], in: timeout).message
+    #expect(message == "'a' and 2 other keys may still exist: timed out")
   }
 }

@@ -47,12 +47,9 @@ enum PrefixDeletion {
         deleted += report.deleted
         if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
-        if var failure: KVError = report.failure {
+        if let failure: KVError = report.failure {
           guard failure.outcome == .rejected, atOnce > keysInFlight.lowerBound else {
-            if let key: Bytes = report.failedKey {
-              failure.message = "cannot delete '\(context.cell(key))': \(failure.message)"
-            }
-            throw failure
+            throw naming(report.failedKeys.map { context.cell($0) }, in: failure)
           }
           // The window may have caused the refusal, for example after the cluster has slowed down.
           atOnce = keysInFlight.lowerBound
@@ -85,6 +82,19 @@ enum PrefixDeletion {
     progress.clear()
     Console.out(context.form == .json ? json(isComplete: true) : "\(deleted)\n")
     return .ok
+  }
+
+  /// The remedy of an unknown outcome is omitted, because a delete can safely be repeated.
+  static func naming(_ keys: [String], in failure: KVError) -> KVError {
+    guard let first: String = keys.min() else { return failure }
+    var names: String = "'\(first)'"
+    if keys.count > 1 { names += " and \(Measure.counted(keys.count - 1, "other key"))" }
+    var named: KVError = failure
+    named.message =
+      failure.outcome == .unknown
+      ? "\(names) may still exist: \(failure.message.prefix { $0 != ";" })"
+      : "cannot delete \(names): \(failure.message)"
+    return named
   }
 
   /// Returns `nil` after the last page. The keys of an ap keyspace are deleted page by page.
