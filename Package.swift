@@ -361,7 +361,7 @@ let package = Package(
     tests("KVWireTests", in: .network, ["KVWire", "GoldenBytes"]),
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
-    tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVStateTests", in: .storage, ["KVRocks", "GoldenBytes"]),
     tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),

@@ -63,7 +63,8 @@ struct MemoryChecks {
       let keyspace = try? KeyspaceID(suffix.read(UInt32.self))
     else { return false }
     // An entry that purges several sagas writes a receipt and a deadline for each.
-    return ![.sagas, .sagaState, .sagaArchive, .deadlines].contains(keyspace)
+    return ![.sagas, .sagaState, .sagaArchive, .parkedSagas, .sagaQueues, .deadlines]
+      .contains(keyspace)
   }
 
   // MARK: The log

@@ -78,6 +78,69 @@ struct RandomSagas {
     return operations
   }
 
+  /// Generates a saga that may have tasks, signals and free writes.
+  mutating func stagedSteps(
+    _ random: inout SeededRandom, present: (Bytes) -> Bytes?
+  ) -> [SagaOperation] {
+    let steps = 2 + Int(random.below(5))
+    let pivot = Int(random.below(UInt64(steps + 1)))
+    let outside: [Int] = (0..<steps).filter { _ in random.chance(2, in: 5) }
+    var operations: [SagaOperation] = []
+    for step in 0..<steps {
+      let role: SagaOperation.Role =
+        step < pivot ? .compensatable : step == pivot ? .pivot : .retriable
+      if outside.contains(step) {
+        operations.append(Self.outsideStep(step, role, &random))
+        continue
+      }
+      let key = pick(&random)
+      var operation = operation(key, role, &random, present: present)
+      if outside.contains(where: { step < $0 && $0 <= pivot }) {
+        makeReversible(&operation, isCounter: key.isMultiple(of: 2), &random, present: present)
+      }
+      if random.chance(1, in: 4) { operation.retries = 1 }
+      fill(&operation, from: operations, &random)
+      if let source = outside.last(where: { $0 < step }), operation.mutation.kind == .append {
+        let name = Bytes(OutsideWorld.resultField)
+        operation.value = SagaValue([.field(step: source, name: name, isEscaped: false)])
+      }
+      operations.append(operation)
+    }
+    if pivot < steps, random.chance(1, in: 8) { operations.append(Self.apStep(&random)) }
+    let plan = SagaPlan(createdMilliseconds: 0, title: "", steps: operations).withStages
+    precondition(plan.problem == nil, "invalid generated saga: \(plan.problem?.text ?? "")")
+    return plan.steps
+  }
+
+  private static func outsideStep(
+    _ number: Int, _ role: SagaOperation.Role, _ random: inout SeededRandom
+  ) -> SagaOperation {
+    let isTask = random.chance(2, in: 3)
+    let hasUndo = isTask && role != .retriable && random.chance(7, in: 8)
+    let outside = OutsideStep(
+      queue: isTask ? "charges" : nil, undoQueue: hasUndo ? "refunds" : nil,
+      results: [OutsideWorld.resultField])
+    var step = SagaOperation(outside, named: "step\(number)", in: KeyspaceID(1), role: role)
+    if random.chance(2, in: 3) { step.timeoutMilliseconds = UInt32(10 + random.below(2000)) }
+    return step
+  }
+
+  /// Adapts a step so that it can be compensated without a saved value.
+  private func makeReversible(
+    _ step: inout SagaOperation, isCounter: Bool, _ random: inout SeededRandom,
+    present: (Bytes) -> Bytes?
+  ) {
+    step.takesLock = false
+    if isCounter {
+      if step.mutation.kind != .add { step.mutation = .add(delta: 7) }
+    } else if step.mutation.kind == .delete || random.chance(1, in: 2) {
+      let condition: Condition = present(step.key).map { .ifValue($0) } ?? .ifAbsent
+      step.mutation = .put(value: Bytes("value \(nextValue)"), condition: condition)
+    } else {
+      step.compensation = .mutation(.put(value: Bytes("cancelled \(nextValue)")))
+    }
+  }
+
   /// Gives a step a condition, and inserts a check before the pivot.
   private func addConditions(
     to operations: inout [SagaOperation], pivot: Int, _ random: inout SeededRandom

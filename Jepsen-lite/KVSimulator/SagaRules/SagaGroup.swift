@@ -48,6 +48,8 @@ struct SagaGroup {
   /// The writes of each run, and the values that they replaced.
   private(set) var writes: [SagaRun: [SagaEffects.Write]] = [:]
   private var replaced: [ExpectedValue.Tag: Bytes] = [:]
+  /// The latest write of each step of a saga, and the value that it left.
+  private var latest: [SagaID: [Int: (tag: ExpectedValue.Tag, value: Bytes?)]] = [:]
 
   /// Applies a coordinator's watermark, which tells participants which saga attempts have finished.
   /// Throws if the watermark includes one of the running attempts in `live`.
@@ -93,7 +95,10 @@ struct SagaGroup {
 
   // MARK: Messages from coordinators
 
-  mutating func step(_ step: SagaStep, _ limits: ReplicaLimits) throws -> SagaStepResponse {
+  /// `planned` is the step as the saga's plan has it.
+  mutating func step(_ step: SagaStep, planned: SagaOperation, _ limits: ReplicaLimits) throws
+    -> SagaStepResponse
+  {
     guard !watermarks.hasEnded(step.run) else { return .ended }
     let name = step.operation.key
     var participant = participant(step.run, step.number, step.operation)
@@ -103,10 +108,10 @@ struct SagaGroup {
     let found = keys[name]?.value
     let answer = participant.step(step, limits, retainedBytes: stuckBytes)
     try store(participant, step.run, step.number, name)
-    guard case .applied = answer, before == nil || before?.attempt != participant.row?.attempt
-    else {
-      return answer
-    }
+    guard before == nil || before?.attempt != participant.row?.attempt else { return answer }
+    let isReversal = planned.role == .compensatable && step.operation.role != .compensatable
+    if isReversal { try checkReversal(step, of: planned, answer, replacing: found?.value) }
+    guard case .applied = answer else { return answer }
     let tag = ExpectedValue.Tag(run: step.run, step: step.number)
     guard applied.insert(tag).inserted else {
       throw SagaViolation("a step was applied twice: \(tag)")
@@ -125,17 +130,52 @@ struct SagaGroup {
       throw SagaViolation("a step after the pivot has no write intent on its key: \(tag)")
     }
     if step.operation.writes {
-      writes[step.run, default: []].append(SagaEffects.Write(tag: tag))
-      replaced[tag] = found?.value
+      let value = keys[name]?.value?.value
+      if !isReversal {
+        writes[step.run, default: []].append(SagaEffects.Write(tag: tag))
+        replaced[tag] = found?.value
+        latest[step.saga, default: [:]][step.number] = (tag, value)
+      }
       if case .add(let add) = step.operation.mutation {
         keys[name]?.expected.add(add.delta, by: tag)
       } else {
-        let value = keys[name]?.value?.value
         keys[name]?.expected.replace(value, by: tag)
       }
     }
     try check(name, "after applying \(tag)")
     return answer
+  }
+
+  /// Checks the free write that compensates a step of a closed stage, and records that step's fate.
+  private mutating func checkReversal(
+    _ step: SagaStep, of planned: SagaOperation, _ answer: SagaStepResponse, replacing found: Bytes?
+  ) throws {
+    switch answer {
+    case .applied, .refused(.keyspaceDropped), .refused(.conditionFailed): break
+    case .refused, .died, .busy, .ended: return
+    }
+    guard let (tag, written) = latest[step.saga]?[step.number], compensated.insert(tag).inserted
+    else {
+      throw SagaViolation("saga \(step.saga) compensated step \(step.number), which had no effect")
+    }
+    defer { noteCompensation(of: tag, planned, replacing: found) }
+    guard let key = keys[planned.key], !key.isDropped else { return }
+    let counter: Int64 = found.flatMap { DecimalText.parse($0) } ?? 0
+    var expected: Bytes? = replaced[tag]
+    switch (planned.mutation, planned.compensation) {
+    case (_, .mutation(.put(let custom))): expected = custom.value
+    case (_, .mutation(.add(let custom))): expected = DecimalText.bytes(counter + custom.delta)
+    case (.add(let add), _): expected = DecimalText.bytes(counter - add.delta)
+    case _ where found == written || found == nil && expected == nil: break
+    default:
+      expected = found
+      leftInPlace.insert(tag)
+    }
+    // A return to 0 restores an absent counter, so it breaks no bound.
+    if replaced[tag] == nil { replaced[tag] = "0" }
+    guard key.value?.value == expected else {
+      throw SagaViolation("wrong value for key \(planned.key) after compensating the closed \(tag)")
+    }
   }
 
   mutating func undo(
@@ -228,7 +268,7 @@ struct SagaGroup {
   mutating func releaseOwnKeys(of record: SagaRecord?) throws -> [SagaResponse] {
     guard let record, case .ending(let ending) = record.state else { return [] }
     let run = record.run
-    let isFinal = ending.outcome != nil
+    let isFinal = ending.isFinal
     return try ending.keys.compactMap { number in
       let name = record.operations[number].key
       guard var key = keys[name]?.saga,
@@ -255,6 +295,16 @@ struct SagaGroup {
         throw SagaViolation("a step that was left in place is reported as compensated: \(tag)")
       }
     }
+  }
+
+  /// Checks that a waiting saga has neither a write intent nor a reservation.
+  func checkNoKeys(of saga: SagaID) throws {
+    let held: Bytes? = keys.keys.sorted().first {
+      guard let key = keys[$0]?.saga else { return false }
+      return key.reservation?.saga == saga || key.intents.contains { $0.saga == saga }
+    }
+    guard let name = held else { return }
+    throw SagaViolation("saga \(saga) waits, but holds the key \(name)")
   }
 
   func hasApplied(_ run: SagaRun, _ number: Int) -> Bool {

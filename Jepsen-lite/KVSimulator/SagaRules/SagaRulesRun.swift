@@ -7,11 +7,13 @@ import KVSaga
 /// The network loses, duplicates, delays and reorders messages. Coordinator partitions change
 /// leaders, and other clients write the same keys. Only the rules in `KVSaga` run, without logs or
 /// nodes, so thousands of seeds take seconds.
+///
+/// Every fourth seed adds sagas with stages, whose tasks and signals `OutsideWorld` serves.
 package struct SagaRulesRun {
   private enum Entry {
     case response(SagaResponse)
     case timedOut(SagaID, SagaRun, Int, UInt32)
-    case command(SagaID, SagaRecord.OperatorCommand)
+    case command(SagaID, SagaCommand)
   }
 
   private enum Message {
@@ -25,6 +27,10 @@ package struct SagaRulesRun {
     var index = LogIndex(0)
     /// Entries that are proposed but not committed yet.
     var pending: [Entry] = []
+    /// The records that a real coordinator has only in its store.
+    var parked: [SagaRecord] = []
+
+    var unfinished: [SagaRecord] { sagas.live + parked }
 
     mutating func next(at now: UInt64) -> LogIndex {
       sagas.time = SagaTime(wallMilliseconds: now, elapsedMilliseconds: now)
@@ -44,7 +50,11 @@ package struct SagaRulesRun {
   private var now: UInt64 = 1000
   private var nextSaga = 0
   private var sagas: RandomSagas
-  private var started: Set<SagaID> = []
+  private let hasStages: Bool
+  private var outside: OutsideWorld
+  /// The steps and the latest record of each saga that has started.
+  private var plans: [SagaID: [SagaOperation]] = [:]
+  private var records: [SagaID: SagaRecord] = [:]
   /// The finished runs of each saga.
   private var runs: [SagaID: [SagaRun]] = [:]
   /// The sagas that conflicted while their coordinators were below `ClusterVersion.sixth`.
@@ -69,6 +79,7 @@ package struct SagaRulesRun {
       draws.lower("keptSagaMilliseconds", &$0.keptSagaMilliseconds, to: 50...800)
       draws.lower("sagasPurgedAtOnce", &$0.sagasPurgedAtOnce, to: 1...3)
       draws.lower("sagaIntentsPerKey", &$0.sagaIntentsPerKey, to: 1...4)
+      draws.lower("sagasWokenByTimers", &$0.sagasWokenByTimers, to: 1...3)
       $0.liveSagas = 12
       draws.lower("liveSagas", &$0.liveSagas, to: 2...12, oneIn: 4)
     }
@@ -78,7 +89,10 @@ package struct SagaRulesRun {
       Coordinator(
         sagas: SagaCoordinator(GroupID($0), liveLimit: limits.liveSagas, limits: limits))
     }
-    let version = [ClusterVersion.first, .fifth, .newest, .newest][Int(random.below(4))]
+    hasStages = seed % 4 == 3
+    outside = OutsideWorld(seed: seed)
+    let drawn = [ClusterVersion.first, .fifth, .newest, .newest][Int(random.below(4))]
+    let version: ClusterVersion = hasStages ? .newest : drawn
     groups = (0..<3).map { group in
       var made = SagaGroup()
       made.version = version
@@ -101,9 +115,12 @@ package struct SagaRulesRun {
 
   private mutating func startSaga() {
     nextSaga += 1
-    let operations = sagas.steps(&random) { key in
+    let present: (Bytes) -> Bytes? = { [groups] key in
       groups.lazy.compactMap { $0.keys[key] }.first?.value?.value
     }
+    let operations =
+      hasStages && random.chance(3, in: 4)
+      ? sagas.stagedSteps(&random, present: present) : sagas.steps(&random, present: present)
     let id = SagaID(
       createdMilliseconds: now - 8 + random.below(16), name: Bytes("saga \(nextSaga)"))
     let message = Message.start(Int(random.below(UInt64(Self.coordinatorCount))), id, 7, operations)
@@ -128,13 +145,16 @@ package struct SagaRulesRun {
     let watermark = SagaWatermark(live: live, applied: coordinators[coordinator].index, limit: 3)
     for record in coordinators[coordinator].sagas.live {
       // A restarted saga backs off, for longer after each attempt.
-      if case .running(let running) = record.state, running.step == 0, record.runs > 1, !isFair,
-        !random.chance(1, in: UInt64(min(record.runs, 16)))
+      if case .running(let running) = record.state, running.step == record.stage.start,
+        record.runs > 1, !isFair, !random.chance(1, in: UInt64(min(record.runs, 16)))
       {
         continue
       }
       for message in record.messages {
         send(.toGroup(message, watermark: watermark, coordinator: coordinator))
+      }
+      if let wait = record.wait {
+        send(.toCoordinator(coordinator, .timedOut(record.id, record.run, wait.step, .max)))
       }
     }
   }
@@ -150,13 +170,16 @@ package struct SagaRulesRun {
     case .toCoordinator(let coordinator, let entry): coordinators[coordinator].pending.append(entry)
     case .start(let coordinator, let id, let digest, let operations):
       let index = coordinators[coordinator].next(at: now)
+      let parked = coordinators[coordinator].parked.first { $0.id == id }
       let start = coordinators[coordinator].sagas.start(
-        id, digest: digest, operations, at: index, milliseconds: now, version: .newest)
-      guard start == .started else { return }
+        id, digest: digest, operations, at: index, milliseconds: now, version: .newest,
+        stored: SagaCoordinator.Stored(record: parked))
+      guard case .started(let record) = start else { return }
       count("started")
-      guard started.insert(id).inserted else {
+      guard plans.updateValue(operations, forKey: id) == nil else {
         throw SagaViolation("saga \(id) started twice")
       }
+      try note(record, at: coordinator)
     }
   }
 
@@ -187,7 +210,8 @@ package struct SagaRulesRun {
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: operation,
         attempt: attempt)
-      let answer = try groups[at].step(step, limits)
+      let planned = plans[message.saga]?[number] ?? operation
+      let answer = try groups[at].step(step, planned: planned, limits)
       if case .died = answer { count("died") }
       return .step(attempt: attempt, answer)
     case .compensate:
@@ -200,7 +224,7 @@ package struct SagaRulesRun {
     case .end(let isFinal):
       try groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
-    case .version, .write, .release:
+    case .version, .write, .deleteSiblings, .release:
       throw SagaViolation(
         "a coordinator has sent an invalid message to a cp group: \(message.body)")
     }
@@ -221,26 +245,80 @@ package struct SagaRulesRun {
     case .timedOut(let id, let run, let number, let attempt):
       try apply(coordinator, id, run) { $0.timedOut(number, attempt: attempt) }
     case .command(let id, let command):
-      if coordinators[coordinator].sagas.record(of: id)?.refusal(of: command) == nil {
-        count("\(command)")
-      }
-      try apply(coordinator, id, nil) { $0.execute(command) }
+      if case .written = try apply(.command(command), to: id) { count("\(command)") }
     }
   }
 
   private mutating func apply(
-    _ coordinator: Int, _ id: SagaID, _ run: SagaRun?, _ change: (inout SagaRecord) -> Void
+    _ coordinator: Int, _ id: SagaID, _ run: SagaRun, _ change: (inout SagaRecord) -> Void
   ) throws {
-    let before = coordinators[coordinator].sagas.record(of: id)
     let index = coordinators[coordinator].next(at: now)
-    let version = groups[coordinator].version
-    coordinators[coordinator].sagas.version = version
+    coordinators[coordinator].sagas.version = groups[coordinator].version
     let after = coordinators[coordinator].sagas.apply(
       id, run: run, at: index, milliseconds: now, change)
     try retention.purge(&coordinators[coordinator].sagas, after: after, now: now, limits)
-    if let after { try checkStored(after) }
-    if version < .sixth, case .died? = after?.cause { oldConflicts.insert(id) }
-    guard let before, let after, after.run != before.run || after.outcome != nil else { return }
+    if let after { try note(after, at: coordinator) }
+  }
+
+  private mutating func apply(_ request: SagaRequest, to id: SagaID) throws -> CommandResult {
+    guard let before = records[id], try SagaRequest(decoding: request.encoded) == request else {
+      throw SagaViolation("request \(request) changed in an encoding round trip, or has no saga")
+    }
+    let coordinator = Int(before.run.coordinator.rawValue) - 1
+    let index = coordinators[coordinator].next(at: now)
+    coordinators[coordinator].sagas.version = groups[coordinator].version
+    let isStored = before.isParked || coordinators[coordinator].sagas.hasEnded(id)
+    let (result, after) = coordinators[coordinator].sagas.apply(
+      request, to: id, stored: isStored ? before : nil, at: index, milliseconds: now)
+    try retention.purge(&coordinators[coordinator].sagas, after: after, now: now, limits)
+    if let after { try note(after, at: coordinator) }
+    return result
+  }
+
+  /// Wakes the parked sagas whose timers are due, all in one entry.
+  private mutating func sweep(_ coordinator: Int) throws {
+    let due = coordinators[coordinator].parked.filter { (1...now).contains($0.wait?.timer ?? 0) }
+    guard !due.isEmpty else { return }
+    let index = coordinators[coordinator].next(at: now)
+    for parked in due.prefix(coordinators[coordinator].sagas.timerRoom) {
+      count("timer")
+      try note(coordinators[coordinator].sagas.wake(parked, at: index), at: coordinator)
+    }
+  }
+
+  /// Runs the timers, the workers and the senders of signals for the coordinators that are `up`.
+  private mutating func serveWaitingSagas(of up: [Int]) throws {
+    for coordinator in up where isFair || random.chance(1, in: 4) { try sweep(coordinator) }
+    let unfinished = up.flatMap { coordinators[$0].unfinished }
+    for sent in try outside.requests(for: unfinished, now: now) {
+      let result = try apply(.outside(sent.request), to: sent.saga)
+      if case .sagaRefused(let refusal) = result { count("\(refusal)") }
+      try outside.handle(result, of: sent, plans[sent.saga] ?? [], now: now)
+    }
+  }
+
+  // MARK: Checks
+
+  /// Stores and checks a record that an entry has changed.
+  private mutating func note(_ after: SagaRecord, at coordinator: Int) throws {
+    let id = after.id
+    let before = records.updateValue(after, forKey: id)
+    coordinators[coordinator].parked.removeAll { $0.id == id }
+    if after.isParked {
+      coordinators[coordinator].parked.append(after)
+      for group in groups { try group.checkNoKeys(of: id) }
+    }
+    try checkStored(after)
+    if after.wait != nil { try outside.check(after) }
+    let version = groups[coordinator].version
+    if version < .sixth, case .died? = after.cause { oldConflicts.insert(id) }
+    guard let before, after.run != before.run || after.outcome != nil else { return }
+    if after.stage.isUnwinding, after.outcome != nil { count("closed stage compensated") }
+    if after.outcome == .compensated, case .died(let step, _)? = after.cause,
+      after.operations[..<step].contains(where: { $0.outside != nil })
+    {
+      throw SagaViolation("saga \(id) rolled back because of conflicts after a task or a signal")
+    }
     if coordinators.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) {
       wasStuck = true
     }
@@ -287,15 +365,16 @@ package struct SagaRulesRun {
 
   /// Checks a finished attempt. It must leave no write intents. If it completed, all of its steps
   /// must be in effect. If it was compensated or restarts (`outcome` is `nil`), none may be. Steps
-  /// on ap keys and dropped keys are skipped.
+  /// on ap keys and dropped keys are skipped. With stages, only the outcome describes the effects.
   private func check(_ record: SagaRecord, _ outcome: SagaRecord.Outcome?) throws {
     for (number, operation) in record.operations.enumerated() {
       guard let group = groups.first(where: { $0.keys[operation.key] != nil }) else { continue }
       let key = group.keys[operation.key]
       if key?.saga?.intent(of: record.run) != nil {
-        throw SagaViolation("saga \(record.id) ended but left a write intent on \(operation.key)")
+        throw SagaViolation(
+          "saga \(record.id) ended a run but left a write intent on \(operation.key)")
       }
-      if key?.isDropped ?? true { continue }
+      if record.isStaged || key?.isDropped ?? true { continue }
       let isInEffect = group.hasApplied(record.run, number)
       if outcome == .completed, !isInEffect {
         throw SagaViolation("saga \(record.id) completed, but its step \(number) is not in effect")
@@ -334,7 +413,7 @@ package struct SagaRulesRun {
         ? random.chance(2, in: 3)
           ? .add(delta: random.chance(1, in: 2) ? 3 : -3, minimum: 0, maximum: 100)
           : .put(value: Bytes("\(10 + random.below(80))"))
-        : .put(value: Bytes("plain \(now)"))
+        : hasStages && random.chance(1, in: 3) ? .delete() : .put(value: Bytes("plain \(now)"))
       try groups[key / 2].write(mutation, to: RandomSagas.key(key))
     case 900..<930:
       let key = sagas.pick(&random)
@@ -345,7 +424,7 @@ package struct SagaRulesRun {
       let kept = Int(random.below(UInt64(coordinators[coordinator].pending.count + 1)))
       for _ in 0..<kept { try commit(coordinator) }
       coordinators[coordinator].pending = []
-    case 945..<975: if coordinators.reduce(0, { $0 + $1.sagas.live.count }) < 6 { startSaga() }
+    case 945..<975: if coordinators.reduce(0, { $0 + $1.unfinished.count }) < 6 { startSaga() }
     case 975..<985: if let message = pop(\.late) { try deliver(message) }
     case 985..<992: decide(coordinator)
     case 992..<995:
@@ -367,10 +446,29 @@ package struct SagaRulesRun {
     }
   }
 
+  private mutating func takeStagedStep() throws {
+    // Claims and their pauses take at least 100 ms.
+    now += 10
+    let all = Array(coordinators.indices)
+    switch random.below(200) {
+    case 0..<60: try serveWaitingSagas(of: all)
+    // Single messages are too slow for a saga to pass through several stages.
+    case 60..<75: try runRound(of: all)
+    case 75..<78:
+      let coordinator = all[Int(random.below(UInt64(all.count)))]
+      guard let record = coordinators[coordinator].unfinished.randomElement(using: &random) else {
+        return
+      }
+      let command = [SagaCommand.abort, .abort, .skip, .resolve][Int(random.below(4))]
+      coordinators[coordinator].pending.append(.command(record.id, command))
+    default: break
+    }
+  }
+
   /// Simulates an operator who retries, skips or resolves a stuck saga.
   private mutating func decide(_ coordinator: Int) {
     guard let record = coordinators[coordinator].sagas.live.first(where: \.isStuck) else { return }
-    let command = [SagaRecord.OperatorCommand.retry, .retry, .skip, .resolve][Int(random.below(4))]
+    let command = [SagaCommand.retry, .retry, .skip, .resolve][Int(random.below(4))]
     coordinators[coordinator].pending.append(.command(record.id, command))
   }
 
@@ -379,9 +477,12 @@ package struct SagaRulesRun {
     for _ in 0..<steps {
       now += 1
       try takeRandomStep()
+      if hasStages { try takeStagedStep() }
     }
     // From here on no message is lost, and no step times out, so every saga must finish.
     isFair = true
+    outside.isFair = true
+    if hasStages, random.chance(1, in: 4) { try runOutage() }
     for at in groups.indices { groups[at].version = .newest }
     try runToCompletion()
     // Deliver the long-delayed messages. They must have no effect on finished sagas.
@@ -390,26 +491,55 @@ package struct SagaRulesRun {
     for message in old { try deliver(message) }
     try runToCompletion()
     try checkNothingLeft()
+    // Only now have the calls of all paused workers arrived.
+    for record in records.values.sorted(by: { $0.id < $1.id }) { try outside.check(record) }
+  }
+
+  /// Lets the coordinators that are `up` commit and send, and delivers all messages. Returns false
+  /// if there were none.
+  @discardableResult private mutating func runRound(of up: [Int]) throws -> Bool {
+    if hasStages, isFair {
+      now += up.allSatisfy { coordinators[$0].sagas.live.isEmpty } ? 20_000 : 100
+      try serveWaitingSagas(of: up)
+    }
+    for coordinator in up {
+      while !coordinators[coordinator].pending.isEmpty { try commit(coordinator) }
+      sendAll(of: coordinator)
+      if random.chance(1, in: 4) { decide(coordinator) }
+    }
+    let batch = messages.shuffled(using: &random)
+    messages = []
+    for message in batch {
+      now += 1
+      try deliver(message)
+    }
+    return !batch.isEmpty
+  }
+
+  /// Stops the second coordinator, whose sagas keep their keys, until a saga of the first one has
+  /// conflicted so often that it pauses.
+  private mutating func runOutage() throws {
+    wasStuck = true
+    for _ in 0..<6 * SagaLimits.attempts where !coordinators[0].unfinished.isEmpty {
+      try runRound(of: [0])
+      guard let paused = coordinators[0].parked.first(where: { $0.queue?.kind == .pause }) else {
+        continue
+      }
+      count("paused")
+      if random.chance(1, in: 3) { coordinators[0].pending.append(.command(paused.id, .abort)) }
+      return
+    }
   }
 
   private mutating func runToCompletion() throws {
     for _ in 0..<400 {
-      for coordinator in coordinators.indices {
-        while !coordinators[coordinator].pending.isEmpty { try commit(coordinator) }
-        sendAll(of: coordinator)
-        if random.chance(1, in: 4) { decide(coordinator) }
-      }
-      let batch = messages.shuffled(using: &random)
-      if batch.isEmpty, coordinators.allSatisfy({ $0.sagas.live.isEmpty && $0.pending.isEmpty }) {
+      if try !runRound(of: Array(coordinators.indices)), outside.isIdle,
+        coordinators.allSatisfy({ $0.unfinished.isEmpty && $0.pending.isEmpty })
+      {
         return
       }
-      messages = []
-      for message in batch {
-        now += 1
-        try deliver(message)
-      }
     }
-    let record = coordinators.flatMap(\.sagas.live).first
+    let record = coordinators.flatMap(\.unfinished).first
     throw SagaViolation(
       record.map { "saga \($0.id) never finishes: attempt \($0.runs) is in state \($0.state)" }
         ?? "livelock: all sagas have finished, but their messages keep circulating")

@@ -39,6 +39,17 @@ package enum SagaFault: String, PlantedFault {
     "a saga's pivot step (point of no return) is treated as refused when it only timed out"
   case versionGivenAnew =
     "each retry of a saga's ap write gets a new version, so the write can take effect twice"
+  case conflictRestartsAllStages = "a conflict in a later stage restarts a saga from its first step"
+  case laterStageGivesUp = "a saga compensates its tasks because it has conflicted too often"
+  case waitKeepsKeys = "a saga keeps its write intents while it waits for a task or a signal"
+  case freeWriteKeepsKeys = "a saga keeps its write intents while it writes an unclaimed key"
+  case freeWriteIgnoresIntents = "a write of an unclaimed key ignores the locks of other sagas"
+  case taskKeyPerClaim = "each claim of a task has another idempotency key"
+  case expiredClaimLost = "a task is never delivered again after its claim has ended"
+  case timeoutSkipsUndo = "a claimed task that times out is not compensated"
+  case doubtSkipsUndo = "a task that fails after several claims is not compensated"
+  case lateCompletionCounts = "a task completes although its compensation has begun"
+  case earlySignalLost = "a signal that arrives before its step is dropped"
   case retentionByLogTime = "ended sagas are purged early when a leader's wall clock jumps ahead"
   case idStartsAnew =
     "a duplicate start request runs a saga again after the saga's record is purged"

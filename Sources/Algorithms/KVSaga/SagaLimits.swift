@@ -14,6 +14,17 @@ package enum SagaLimits {
   package static var unfinishedSagasNamed: Int { 128 }
   /// Maximum attempts of a saga that keeps conflicting with others. It then rolls back.
   package static var attempts: Int { 100 }
+  /// The pause of a later stage that has reached `attempts`.
+  static var pauseMilliseconds: UInt64 { 60_000 }
+  /// Maximum size of a value that is computed from the results of tasks or signals.
+  static var computedValueBytes: Int { 256 << 10 }
+  /// Maximum number of fields that a task or a signal declares.
+  static var resultFields: Int { 64 }
+  /// The range of the timeout of a task or a signal, and its default.
+  static var waitMilliseconds: ClosedRange<Int64> { 10...30 * 86_400_000 }
+  static var defaultWaitMilliseconds: UInt32 { 3_600_000 }
+  /// The range of the time for which a claim or a renewal holds a task.
+  package static var claimMilliseconds: ClosedRange<UInt32> { 100...3_600_000 }
   /// Bytes of its first step's key that a `SagaReceipt` keeps. A grant on a longer prefix does not
   /// permit reading the receipt.
   static var receiptKeyBytes: Int { 128 }

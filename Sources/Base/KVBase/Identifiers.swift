@@ -97,7 +97,10 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   @inlinable package static var staging: KeyspaceID { KeyspaceID(.max - 8) }
   /// Built-in keyspace for the receipts of purged sagas, by saga ID.
   @inlinable package static var sagaArchive: KeyspaceID { KeyspaceID(.max - 9) }
-  @inlinable package static var firstInternal: KeyspaceID { sagaArchive }
+  /// Built-in keyspaces for the records of waiting sagas by ID, and for their places in queues.
+  @inlinable package static var parkedSagas: KeyspaceID { KeyspaceID(.max - 10) }
+  @inlinable package static var sagaQueues: KeyspaceID { KeyspaceID(.max - 11) }
+  @inlinable package static var firstInternal: KeyspaceID { sagaQueues }
   /// Whether this is one of the built-in keyspaces that the cluster map does not list.
   @inlinable package var isInternal: Bool { rawValue >= Self.firstInternal.rawValue }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }

@@ -51,6 +51,9 @@ package enum Limits {
   /// Maximum bytes of a saga with its inputs filled in, and of its ID. Larger ones are rejected.
   @inlinable package static var sagaPlanBytes: Int { 128 << 10 }
   @inlinable package static var sagaIDBytes: Int { 128 }
+  /// Maximum size of a task's input and of a result's JSON text, and of the reason for a failure.
+  @inlinable package static var taskDataBytes: Int { 8 << 10 }
+  @inlinable package static var taskReasonBytes: Int { 1 << 10 }
   /// Maximum bytes of one entry between saga coordinator and participant. More fails to decode.
   @inlinable package static var sagaEntryBytes: Int { 512 << 10 }
   /// Maximum bytes of an existing value that a saga may change, because the old value is kept until

@@ -29,6 +29,14 @@ package struct ReplicaLimits: Sendable {
   package var sagasPurgedAtOnce = 16
   /// Maximum number of unfinished sagas per partition. Further sagas are rejected.
   package var liveSagas = Limits.liveSagas
+  /// Numbers of waiting sagas and of their queues, at which a partition rejects a saga that would
+  /// add to them.
+  package var parkedSagas: Int = 1_000_000
+  package var sagaQueues: Int = 256
+  /// Maximum number of tasks or signals at the head of a queue that a replica keeps in memory.
+  package var sagaQueueRows: Int = 64
+  /// Number of sagas that are rolling back, at which a partition defers the timers of the others.
+  package var sagasWokenByTimers: Int = 64
 
   /// Maximum bytes of cp entries that all groups together apply in one event loop iteration. The
   /// rest wait, so that the backlog from a stall does not delay heartbeats.

@@ -7,6 +7,10 @@ extension CommandResult {
       writer.append(kind)
       writer.append(field)
     }
+    func append(_ kind: UInt8, short bytes: Bytes) {
+      writer.append(kind)
+      writer.append(short: bytes)
+    }
     switch self {
     case .written(let version): append(1, version.rawValue)
     case .deleted(let existed, let version):
@@ -43,10 +47,11 @@ extension CommandResult {
     case .createdAhead(let renewAt): append(20, renewAt)
     case .busy: writer.append(UInt8(34))
     case .sequenceReused: writer.append(UInt8(21))
-    case .locked(let saga):
-      writer.append(UInt8(22))
-      writer.append(short: saga)
+    case .locked(let saga): append(22, short: saga)
     case .sagaRefused(let refusal): append(23, refusal.rawValue)
+    case .reported(let bytes): append(35, short: bytes)
+    case .declined(let reason): append(36, short: reason)
+    case .invalidResult(let field): append(37, short: field)
     case .memberRefused(let refusal): append(25, refusal.rawValue)
     case .sagaAhead(let milliseconds): append(24, milliseconds)
     case .restoreRefused(let refusal): append(27, refusal.rawValue)
@@ -130,6 +135,10 @@ extension CommandResult {
     case 28: self = .accessRefused(try AccessRefusal(from: &reader))
     case 31: self = .transactionRefused(try TransactionRefusal(from: &reader))
     case 34: self = .busy
+    case 35: self = .reported(try reader.readShort(limit: 4 * Limits.taskDataBytes, what: "task"))
+    case 36: self = .declined(try reader.readShort(limit: Limits.taskReasonBytes, what: "reason"))
+    case 37:
+      self = .invalidResult(field: try reader.readShort(limit: SagaQueue.nameBytes, what: "field"))
     default: throw .unknownValue(what: "result", value: UInt64(kind))
     }
   }

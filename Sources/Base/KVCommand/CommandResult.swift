@@ -69,6 +69,12 @@ package enum CommandResult: Hashable, Sendable {
   case transactionRefused(TransactionRefusal)
   indirect case history(HistoryReply)
   indirect case redis(RedisResult)
+  /// An encoded `ClaimedTask` for a claim, or an encoded `StepResult` in the record of a saga.
+  case reported(Bytes)
+  /// A worker or a signal has failed a saga's step for this reason.
+  case declined(Bytes)
+  /// The result of a task or a signal lacks this field, or a later step cannot use its value.
+  case invalidResult(field: Bytes)
   /// The command has no final result. No session keeps this value, and no client receives it.
   case busy
 }
@@ -112,6 +118,16 @@ package enum SagaRefusal: UInt8, Sendable {
   case unclear = 8
   case stuck = 9
   case leased = 10
+  case unusableValue = 11
+  case taken = 12
+  case cancelled = 13
+  case claimLost = 14
+  case invalidToken = 15
+  case noSuchSignal = 16
+  case differentSignal = 17
+  case lateSignal = 18
+  case notStarter = 19
+  case tooManyWaiting = 20
 
   package var text: String {
     switch self {
@@ -135,6 +151,21 @@ package enum SagaRefusal: UInt8, Sendable {
     case .decided:
       "cannot abort: the saga's outcome is already decided (the saga is past its pivot step or is "
         + "already being compensated)"
+    case .unusableValue:
+      "its value cannot be computed from the results: it is missing, too large or not an integer"
+    case .taken: "the task is no longer available"
+    case .cancelled:
+      "the task was cancelled, because it timed out or its saga was aborted: stop working on it"
+    case .claimLost: "the claim has ended, and another worker may have the task: stop working on it"
+    case .invalidToken: "invalid task token: the saga has no such claim"
+    case .noSuchSignal: "the saga has no signal step with this name in this keyspace"
+    case .differentSignal: "the step has already received a different signal"
+    case .lateSignal: "the signal is too late: the step has timed out, or the saga has rolled back"
+    case .notStarter:
+      "permission denied: only an administrator and the user who started the saga can abort it"
+    case .tooManyWaiting:
+      "too many waiting sagas or queues in this saga's coordinator partition: check the workers "
+        + "with 'kvctl task ls'"
     case .leased: "a saga cannot change a key that has a lease or holds a Redis collection"
     case .recordTooLarge:
       "record too large: a saga can only change records of up to \(Limits.sagaValueBytes >> 10) KiB"
@@ -185,6 +216,11 @@ extension CommandResult {
     case .locked(let saga):
       .refused("the record is locked by saga '\(saga.text ?? "\(saga)")': wait for the saga to end")
     case .sagaRefused(let refusal): .refused(refusal.text)
+    case .declined(let reason): .refused(String(decoding: reason.array, as: UTF8.self))
+    case .invalidResult(let field):
+      .refused(
+        "invalid result: its field '\(String(decoding: field.array, as: UTF8.self))' is missing or "
+          + "null, or a later step cannot use it because it is too large or not an integer")
     case .memberRefused(let refusal): .refused(refusal.text)
     case .restoreRefused(let refusal): .refused(refusal.text)
     case .accessRefused(let refusal): .refused(refusal.text)
@@ -196,7 +232,7 @@ extension CommandResult {
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
-      .directoryIDConflict, .redis, .busy:
+      .directoryIDConflict, .redis, .reported, .busy:
       .other
     }
   }

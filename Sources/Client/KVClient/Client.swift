@@ -36,7 +36,10 @@ package import KVLoop
 public final class Client: Sendable {
   package let loop: EventLoop
   let front: ClientFront
+  /// The number of calls that wait for the end of a saga.
+  let awaitedSagas = Locked<Int>(0)
   let sagaPlacement = Locked(SagaPlacement())
+  let taskOffers = TaskOffers()
 
   /// Creates a client. No connection is opened until the first call, which checks that the
   /// endpoints belong to one cluster.

@@ -60,7 +60,15 @@ extension KVError {
     case .keyspaceDropped: self.init(.rejected, .notFound, "the keyspace was dropped")
     case .refused(let reason):
       self.init(.rejected, .aborted, reason)
-      if case .sagaRefused(let refusal) = result { isPermanentConflict = refusal != .tooMany }
+      if case .sagaRefused(let refusal) = result {
+        isPermanentConflict = refusal != .tooMany && refusal != .tooManyWaiting
+      }
+      switch result {
+      case .sagaRefused(.notStarter): kind = .permissionDenied
+      case .sagaRefused(.noSuchSignal): kind = .notFound
+      case .sagaRefused(.invalidToken), .invalidResult: kind = .invalidArgument
+      default: break
+      }
       if case .memberRefused(let refusal) = result { isPermanentConflict = refusal != .moving }
     case .effective, .sessionRefused, .misuse, .other: self.init(ofMap: result)
     }

@@ -149,6 +149,7 @@ package enum Outcome: Sendable {
   indirect case backup(BackupReply)
   indirect case access(AccessReport)
   indirect case usage(UsageReport)
+  case tasks([Bytes])
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
@@ -174,6 +175,7 @@ package enum Outcome: Sendable {
     case .backup(let reply): self = .backup(reply)
     case .access(let report): self = .access(report)
     case .usage(let report): self = .usage(report)
+    case .tasks(let sagas): self = .tasks(sagas)
     }
   }
 }

@@ -30,7 +30,7 @@ extension JSON {
   /// The size of the strings before they are escaped.
   fileprivate var textBytes: Int {
     switch self {
-    case .text(let text): text.utf8.count
+    case .text(let text), .encoded(let text): text.utf8.count
     case .array(let values): values.reduce(0) { $0 + $1.textBytes }
     case .object(let members): members.reduce(0) { $0 + $1.value.textBytes }
     case .null, .bool, .integer, .unsigned, .number: 0

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
 
 /// A request's method ID. The high byte is the service and the low byte is the method.
@@ -22,6 +22,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case restore = 0x0209
   case access = 0x020A
   case usage = 0x020B
+  case tasks = 0x020C
 }
 
 /// The byte that identifies the result in a successful `Reply`.
@@ -47,6 +48,7 @@ enum ReplyKind: UInt8 {
   case usage = 19
   case pages = 20
   case pagesInCut = 21
+  case tasks = 22
 }
 
 /// The body of an administrative request. The client core, the access gate and the router handle
@@ -64,6 +66,7 @@ package enum AdminCall: Sendable {
   indirect case restore(RestoreRequest)
   case access(AccessQuery)
   case usage(UsageQuery)
+  indirect case tasks(TaskPoll)
 
   package var descriptor: AdminDescriptor {
     switch self {
@@ -97,6 +100,11 @@ package enum AdminCall: Sendable {
     // The node limits the report to the keyspaces and keys that the user may see.
     case .usage:
       .init(.usage, .usage, "usage request", .member, .user, isSlow: true, audit: "usage")
+    // The access gate also checks the grants on the queue.
+    case .tasks(let poll):
+      .init(
+        .tasks, .tasks, "poll for tasks", .records, .user, audit: "task_poll", .ordinary,
+        .keyspace(poll.queue.keyspace))
     }
   }
 
@@ -120,6 +128,7 @@ package enum AdminCall: Sendable {
     case .restore(let step): step.encode(into: &writer)
     case .access(let query): writer.append(query.rawValue)
     case .usage(let query): writer.append(query.rawValue)
+    case .tasks(let poll): poll.encode(into: &writer)
     }
   }
 
@@ -135,6 +144,7 @@ package enum AdminCall: Sendable {
     case .restore: self = .restore(try RestoreRequest(from: &reader))
     case .access: self = .access(try reader.readCase(what: "access query"))
     case .usage: self = .usage(try reader.readCase(what: "usage query"))
+    case .tasks: self = .tasks(try TaskPoll(from: &reader))
     default: throw .unknownValue(what: "method", value: UInt64(method.rawValue))
     }
   }
@@ -151,6 +161,8 @@ package indirect enum AdminReply: Sendable {
   case backup(BackupReply)
   case access(AccessReport)
   case usage(UsageReport)
+  /// The IDs of sagas whose tasks are available.
+  case tasks([Bytes])
 
   var kind: ReplyKind {
     switch self {
@@ -163,6 +175,7 @@ package indirect enum AdminReply: Sendable {
     case .backup: .backup
     case .access: .access
     case .usage: .usage
+    case .tasks: .tasks
     }
   }
 
@@ -171,7 +184,7 @@ package indirect enum AdminReply: Sendable {
     case .backup(let reply): reply.approximateSize
     case .access(let report): report.table.encodedSize
     case .usage(let report): report.approximateSize
-    case .status, .health, .repair, .upgrade, .verify, .compaction: 0
+    case .status, .health, .repair, .upgrade, .verify, .compaction, .tasks: 0
     }
   }
 
@@ -186,6 +199,9 @@ package indirect enum AdminReply: Sendable {
     case .backup(let reply): reply.encode(into: &writer)
     case .access(let report): report.encode(into: &writer, layout)
     case .usage(let report): report.encode(into: &writer, layout)
+    case .tasks(let sagas):
+      writer.append(UInt32(sagas.count))
+      for saga in sagas { writer.append(short: saga) }
     }
   }
 
@@ -200,6 +216,13 @@ package indirect enum AdminReply: Sendable {
     case .backup: self = .backup(try BackupReply(from: &reader))
     case .access: self = .access(try AccessReport(from: &reader, layout))
     case .usage: self = .usage(try UsageReport(from: &reader, layout))
+    case .tasks:
+      let count: Int = try reader.readCount(
+        limit: TaskPoll.maximumCount, minimumSize: 2, what: "tasks")
+      self = .tasks(
+        try (0..<count).map { (_) throws(WireError) in
+          try reader.readShort(limit: Limits.sagaIDBytes, what: "saga ID")
+        })
     default: throw .unknownValue(what: "reply kind", value: UInt64(kind.rawValue))
     }
   }

@@ -52,10 +52,11 @@ struct SagaWrites: Sendable {
       body: .write(name, value), settings: keyspace.apSettings,
       level: keyspace.apSettings.level.consistency, deadline: deadline, terms: .none)
     var isOutcomeCheck = false
+    request.terms.context = message.operation.context
     if case .write(let version, _) = message.body {
       request.versioning = .preassigned(version)
       isOutcomeCheck = version.time <= stable
-    } else {
+    } else if case .version = message.body {
       request.versioning = .reserve
     }
     if isOutcomeCheck {
@@ -79,6 +80,8 @@ struct SagaWrites: Sendable {
     let body: SagaResponse.Body
     switch (message.body, reply) {
     case (.version, .stored(let receipt)): body = .version(receipt.version)
+    case (.deleteSiblings, .stored(let receipt)):
+      body = .step(attempt: 0, Self.applied(receipt.version))
     case (.write(let version, _), .stored): body = .step(attempt: 0, Self.applied(version))
     case (.write(let version, let attempt), .values(let found, _)) where ended.isOutcomeCheck:
       body = Self.outcome(

@@ -225,6 +225,11 @@ package struct AccessGate: Sendable {
       call.rights?.commandLimit = rates.admittedCommands(of: caller)
       request.body = .redis(call)
     }
+    if policy.enforcement != .off, case .mutate(let command, _) = request.body,
+      case .mutate(.sagas, _, _) = command.body
+    {
+      clients.values[at].addUser(toSaga: &request, version: map.version)
+    }
     if let sha256 = settings.sha256 { clients.values[at].bindSession(of: &request, sha256: sha256) }
     return nil
   }
@@ -339,7 +344,7 @@ package struct AccessGate: Sendable {
     let message =
       message
       ?? "permission denied: the user '\(client.name)' lacks the permission for \(subject); "
-      + "'kvctl whoami' lists the user's roles and grants"
+      + "\(summary.neededGrant)'kvctl whoami' lists the user's roles and grants"
     let action = AuditTrail.Action(summary: summary, user: client.name, remote: client.remote)
     audit.refused(action.record(.denied, "permission denied"), now: now.instant, &outputs)
     return Failure(.permissionDenied, .none, notStarted: true, message)

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
+internal import KVSaga
 internal import KVWire
 
 /// The identity and the permissions of one client connection.
@@ -56,6 +57,24 @@ struct ClientAccess: Sendable {
       case .on, .pending: principal?.permissions
       case .provisional: Permissions(mayMonitor: true)
       }
+  }
+
+  /// Replaces any user in a request to a saga's coordinator by the verified one. An administrator's
+  /// abort gets none, and neither does a start that the group could not yet apply with one.
+  func addUser(toSaga request: inout Request, version: ClusterVersion) {
+    guard case .mutate(var command, _) = request.body,
+      case .mutate(.sagas, let id, .put(let put)) = command.body, put.condition == .always
+    else { return }
+    var value: Bytes = SagaRequest.split(put.value).request
+    let needsUser: Bool =
+      SagaRequest.isStart(value)
+      ? version >= .sixth
+      : permissions?.isAdmin != true && value == SagaRequest.command(.abort).encoded
+    if needsUser { value = SagaRequest.encoding(value, by: Bytes(name)) }
+    command.body = .mutate(keyspace: .sagas, key: id, .put(value: value))
+    var writer = ByteWriter(capacity: value.count + 256)
+    command.encode(into: &writer)
+    request.body = .mutate(command, encoded: writer.take())
   }
 
   /// Replaces the client ID of a mutation by a one-way function of that ID and the credential. A

@@ -35,6 +35,7 @@ struct Permissions: Hashable, Sendable {
     // The executor checks each key (`rights`).
     case .redis(let call): hasAny(.read, call.keyspace) || hasAny(.write, call.keyspace)
     case .map: true
+    case .admin(.tasks(let poll)): mayServe(poll.queue)
     case .admin(let call):
       switch call.descriptor.permission {
       case .user: true
@@ -68,7 +69,11 @@ struct Permissions: Hashable, Sendable {
     func isReadable(_ record: Record?) -> Bool {
       guard let record else { return true }
       guard let steps = try? SagaRecord(decoding: record.value).operations else { return false }
-      return !steps.isEmpty && steps.allSatisfy { has(.read, $0.keyspace, $0.key) }
+      // The permission to send a signal is not the starter's, so a signal needs none to be read.
+      return !steps.isEmpty
+        && steps.allSatisfy {
+          $0.isSignal ? hasAny(.read, $0.keyspace) : has(.read, $0.keyspace, $0.key)
+        }
     }
     return switch result {
     case .record(let record): isReadable(record)
@@ -132,10 +137,26 @@ struct Permissions: Hashable, Sendable {
       // A plan's keys are final. Templates only compute values, and a compensation changes the key
       // of its own step.
       let steps = plan.steps.prefix(AccessFault.sagaStepsUnchecked.isPlanted ? 1 : .max)
-      return !steps.isEmpty
-        && steps.allSatisfy { has(.read, $0.keyspace, $0.key) && has(.write, $0.keyspace, $0.key) }
-    case .command: return isAdmin
+      return !steps.isEmpty && steps.allSatisfy(mayStart)
+    // The apply rule compares the user with the saga's starter.
+    case .command(let command):
+      return command == .abort && grants.contains { $0.permission == .write }
+    case .outside(let outside): return mayServe(outside.queue)
     }
+  }
+
+  private func mayStart(_ step: SagaOperation) -> Bool {
+    if step.isSignal { return hasAny(.write, step.keyspace) }
+    let undo: [Bytes] = step.outside?.undoQueue == nil ? [] : [step.queue(isUndo: true).submitKey]
+    return ([step.key] + undo).allSatisfy {
+      has(.read, step.keyspace, $0) && has(.write, step.keyspace, $0)
+    }
+  }
+
+  /// Whether the client may work on the tasks of a queue, or send its signal.
+  private func mayServe(_ queue: SagaQueue) -> Bool {
+    has(.write, queue.keyspace, queue.workKey)
+      && (queue.kind == .signal || has(.read, queue.keyspace, queue.workKey))
   }
 
   // MARK: Transactions

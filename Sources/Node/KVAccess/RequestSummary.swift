@@ -63,14 +63,32 @@ struct RequestSummary: Hashable, Sendable {
     }
   }
 
+  /// A clause for a denial, if the request needs a grant on a key that it does not name.
+  var neededGrant: String {
+    switch action {
+    case "task_poll", "task_work": "it needs read and write on 'tasks/QUEUE/work'; "
+    case "saga_signal": "it needs write on 'signals/STEP'; "
+    case "saga_start":
+      "it needs read and write on each key, and on 'tasks/QUEUE/submit' for each queue; "
+    default: ""
+    }
+  }
+
   private static func of(_ body: CommandBody, _ map: ClusterMap) -> Self {
     switch body {
     case .mutate(.sagas, let id, let mutation):
-      guard case .put(let put) = mutation,
-        case .command(let command)? = try? SagaRequest(decoding: put.value)
-      else { return Self("saga_start", "", .ordinary) }
-      return Self(
-        "saga_\(command)", String(decoding: id.array.prefix(Limits.sagaIDBytes), as: UTF8.self))
+      guard case .put(let put) = mutation, !SagaRequest.isStart(put.value) else {
+        return Self("saga_start", "", .ordinary)
+      }
+      let name: String = id[0..<min(id.count, Limits.sagaIDBytes)].string
+      switch try? SagaRequest(decoding: put.value) {
+      case .command(let command)?: return Self("saga_\(command)", name)
+      case .outside(let request)? where request.queue.kind == .signal:
+        return Self("saga_signal", name)
+      case .outside(let request)?:
+        return Self("task_work", Self.name(request.queue.keyspace, map), .ordinary)
+      case .start?, nil: return Self("saga_start", "", .ordinary)
+      }
     case .mutate(let keyspace, _, let mutation):
       return Self(mutation.name, name(keyspace, map), .ordinary)
     case .transaction(let transaction):

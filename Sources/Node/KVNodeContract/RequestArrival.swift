@@ -79,6 +79,7 @@ package struct RequestArrival: Sendable {
       (read.keyspace == .sagas ? .sagaRead : classify(read), read.keyspace, false)
     case .watch(let watch): (.watch, watch.keyspace, false)
     case .redis(let call): (.transaction, call.keyspace, call.stamp.client != .none)
+    case .admin(.tasks(let poll)): (.watch, poll.queue.keyspace, false)
     case .map: (.map, nil, false)
     case .admin(.status): (.status, nil, false)
     case .admin(.health): (.health, nil, false)

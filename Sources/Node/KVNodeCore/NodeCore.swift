@@ -86,6 +86,7 @@ package struct NodeCore: Sendable {
     case .applied(let results):
       for result in results {
         services.watchRouter.watches.applied(result)
+        services.tasks.applied(result, now: now.instant)
         worker.applied(result, now: now, &outputs)
       }
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
@@ -105,6 +106,7 @@ package struct NodeCore: Sendable {
     while let client = host.nextEndedClient() {
       worker.clientDisconnected(client)
       services.watchRouter.watches.clientDisconnected(client)
+      services.tasks.clientDisconnected(client)
       others.clientDisconnected(client)
       gate.remove(client)
       outputs.endedClients.append(client)
@@ -149,6 +151,9 @@ package struct NodeCore: Sendable {
     _ report: WorkerReport, now: Now, _ outputs: inout NodeOutputs
   ) {
     others.receive(report, &worker, &services.watchRouter, &gate, now: now, &outputs)
+    for at in report.applied.indices {
+      services.tasks.applied(report.applied[at], now: now.instant)
+    }
     for (connection, error) in report.violations {
       host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
     }
@@ -184,6 +189,7 @@ package struct NodeCore: Sendable {
       let caller = Caller(connection: connection, stream: frame.stream)
       worker.cancel(caller)
       services.watchRouter.watches.cancel(caller, &outputs)
+      services.tasks.end(now: now.instant, &outputs) { $0 == caller }
       others.cancel(caller)
     case .gossip:
       do throws(WireError) {
@@ -265,7 +271,7 @@ package struct NodeCore: Sendable {
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
     if worker.request(request, caller: caller, now: now, &outputs) { return }
-    if services.serveWatch(request, from: caller, &worker, now: now.instant, &outputs) { return }
+    if services.servePoll(request, from: caller, &worker, now: now.instant, &outputs) { return }
     answer(request, from: caller, now: now.instant, &outputs)
   }
 
@@ -312,16 +318,27 @@ package struct NodeCore: Sendable {
     worker.finishTurn(now: now, &outputs)
     others.forwardHolderMail(of: &worker)
     services.watchRouter.finishTurn(&worker, now: now.instant, &outputs)
+    if services.tasks.needsLeadership(now: now.instant) { updateLeadership(now: now.instant) }
+    if now.instant >= services.tasks.nextDeadline {
+      services.tasks.serve(now: now.instant, &outputs)
+    }
     updateMap(now: now, &outputs)
     others.writeLog(&worker, &host, now: now.instant, &outputs)
     // Check the flag first, because `isDrained` copies the worker.
     let isDrained = worker.status.isShuttingDown && worker.isDrained && others.areDrained
     host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
     services.watchRouter.endPollsOfDismissedClients(&outputs)
+    if services.tasks.hasPolls {
+      services.endTaskPollsOfDismissedClients(now: now.instant, &outputs)
+    }
     worker.finishScans(&outputs)
     others.joinOwnReplies(&worker, &outputs)
     gate.finishTurn(now: now.instant, &outputs)
     OlderClients.adaptOutcomes(in: &outputs, &host, now: now)
+  }
+
+  @inline(never) private mutating func updateLeadership(now: Instant) {
+    services.tasks.setLeadership(replicas.ledGroups, now: now)
   }
 
   /// The driver passes every PEER frame through this flow control.
@@ -429,7 +446,9 @@ package struct NodeCore: Sendable {
 
   /// These three are read in each iteration. A getter that is not `mutating` would copy the core.
   package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
-  package var nextTickIfIdle: Instant? { mutating get { worker.nextTickIfIdle() } }
+  package var nextTickIfIdle: Instant? {
+    mutating get { worker.nextTickIfIdle().map { min($0, services.tasks.nextDeadline) } }
+  }
   package var hasReadyPolls: Bool { mutating get { services.watchRouter.watches.hasReadyPolls } }
 
   package mutating func user(of client: ConnectionID) -> UserID? { gate.user(of: client) }

@@ -27,7 +27,8 @@ struct NodeQueries: Sendable {
     case .admin(.usage(let query)):
       let rights = gate.usageRights(of: caller.connection)
       return outputs.usage.append(UsageRequest(reports.usage(query, now: now), for: caller, rights))
-    case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .read, .mutate,
+    case .admin(.repair), .admin(.verify), .admin(.backup), .admin(.restore), .admin(.tasks), .read,
+      .mutate,
       .watch, .redis:
       let message = "a \(request.method) request was not routed to a replica"
       return outputs.fail(caller, Failure(.internal, .none, notStarted: true, message))

@@ -70,6 +70,7 @@ struct NodeReports {
     report.holder = replicas.holderReport
     report.timers = replicas.timerReport
     report.stuckSagas = UInt32(clamping: statistics.stuckSagas)
+    report.queues = services.tasks.reports(led: replicas.ledGroups, now: now)
     report.transaction = statistics.oldestTransaction(now: now)
     return report
   }
@@ -90,7 +91,7 @@ struct NodeReports {
         replicas.load, replicas.others.map(\.load), at: now,
         certificateExpiry: host.gauges.certificateExpiry)
     case .sizes:
-      let led = replicas.groups.filter { $0.role == .leader }.compactMap(\.group.partition)
+      let led = replicas.ledGroups.compactMap(\.partition)
       return .sizes(host.map.keyspaces, led.sorted())
     }
   }

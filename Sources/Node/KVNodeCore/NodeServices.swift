@@ -8,12 +8,14 @@ internal import KVWatch
 internal import KVWire
 
 /// The parts that exist once per node, but depend on the state of all its replicas: watches, the
-/// control of catch-ups, the diagnosis of sickness, and the notices about a full disk.
+/// polls for tasks, the control of catch-ups, the diagnosis of sickness, and the notices about a
+/// full disk.
 ///
 /// Every worker hands over its applied changes and its status. The host's worker does so at once,
 /// and the others in their reports.
 struct NodeServices: Sendable {
   var watchRouter: WatchRouter
+  var tasks = TaskPolls()
   private var catchUps = CatchUpControl()
   private var catchUpAlarms = CatchUpAlarms()
   private(set) var sickness = SicknessMonitor()
@@ -58,16 +60,34 @@ struct NodeServices: Sendable {
     return worker.status.overloaded("a replica is catching up")
   }
 
-  /// Returns `false` if the request is not a watch.
-  @inline(never) mutating func serveWatch(
+  /// Returns `false` if the request is neither a watch nor a poll for tasks.
+  @inline(never) mutating func servePoll(
     _ request: Request, from caller: Caller, _ worker: inout WorkerCore, now: Instant,
     _ outputs: inout NodeOutputs
   ) -> Bool {
+    if case .admin(.tasks(let poll)) = request.body {
+      if worker.status.isShuttingDown {
+        outputs.fail(caller, Refusals.shuttingDown(worker.status.node))
+      } else if !tasks.add(poll, from: caller, now: now) {
+        outputs.fail(caller, worker.status.overloaded("polls for tasks"))
+      }
+      return true
+    }
     guard case .watch(let watch) = request.body else { return false }
     let failure = watchRouter.poll(
       watch, deadline: request.deadline, caller: caller, now: now, &worker)
     if let failure { outputs.fail(caller, failure) }
     return true
+  }
+
+  /// A client that is told to leave cannot do so while its poll waits.
+  @inline(never) mutating func endTaskPollsOfDismissedClients(
+    now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    for at in outputs.frames.indices where outputs.frames[at].type == .goaway {
+      let connection: ConnectionID = outputs.frames[at].connection
+      tasks.end(now: now, &outputs) { $0.connection == connection }
+    }
   }
 
   // MARK: Ticks

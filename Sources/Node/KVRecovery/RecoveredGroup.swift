@@ -88,7 +88,7 @@ struct RecoveredGroup<Store: StateStore> {
   func sagas() throws(StorageError) -> SagaInventory {
     var inventory = SagaInventory()
     inventory.lastVersion = lastVersion
-    for keyspace in [KeyspaceID.sagas, .sagaState] {
+    for keyspace in [KeyspaceID.parkedSagas, .sagas, .sagaState] {
       try scan(keyspace) { row throws(StorageError) in
         do throws(WireError) {
           try inventory.add(row)

@@ -204,7 +204,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     let keyspaces = manifest.map.keyspaces
     // A restore rebuilds the deadline index from the records.
     let internals: [KeyspaceID] = [
-      .sagaArchive, .redis, .history, .idempotencyKeys, .leases, .sagas, .sagaState,
+      .sagaQueues, .parkedSagas, .sagaArchive, .redis, .history, .idempotencyKeys, .leases, .sagas,
+      .sagaState,
     ]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {

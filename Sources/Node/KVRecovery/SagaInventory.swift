@@ -27,10 +27,16 @@ struct SagaInventory: Sendable {
   var steps: [Step: (row: Bytes, state: SagaRow)] = [:]
   var watermarks = SagaWatermarks()
   var watermarkRows: [Bytes] = []
-  /// The highest log index of any coordinator that the rows mention.
-  private(set) var highestMentioned = LogIndex.zero
+  /// The highest log index of each coordinator that the rows mention.
+  var mentioned: [GroupID: LogIndex] = [:]
 
-  /// Adds a row of the keyspace `sagas` or `sagaState`.
+  var highestMentioned: LogIndex { mentioned.values.max() ?? .zero }
+
+  private mutating func mention(_ index: LogIndex, of coordinator: GroupID) {
+    mentioned[coordinator] = max(mentioned[coordinator] ?? .zero, index)
+  }
+
+  /// Adds a row of the keyspace `sagas`, `parkedSagas` or `sagaState`.
   mutating func add(_ row: BackupPage.Row) throws(WireError) {
     let stored = try RecordFormat.decode(row.value)
     guard row.keyspace == .sagaState else {
@@ -46,13 +52,13 @@ struct SagaInventory: Sendable {
     case .step:
       let step = Step(run: try SagaRun(from: &name), number: Int(try name.read(UInt8.self)))
       steps[step] = (row.key, try SagaRow(from: &value))
-      highestMentioned = max(highestMentioned, step.run.index)
+      mention(step.run.index, of: step.run.coordinator)
     case .watermark:
       let coordinator = GroupID(try name.read(UInt32.self))
       _ = watermarks.note(try SagaWatermark(from: &value), of: coordinator)
       watermarkRows.append(row.key)
       // A watermark starts with the last index that it covers.
-      highestMentioned = max(highestMentioned, LogIndex(stored.value.load(UInt64.self, at: 0)))
+      mention(LogIndex(stored.value.load(UInt64.self, at: 0)), of: coordinator)
     case nil: break
     }
   }

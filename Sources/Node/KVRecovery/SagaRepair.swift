@@ -13,6 +13,10 @@ package struct SuspectSaga: Hashable, Sendable {
     case continues
     /// The saga is unfinished, and its partitions disagree. It ends as `resolved`.
     case resolved
+    /// The saga waits for a task or a signal, and continues. Its workers may be further ahead.
+    case waits
+    /// The saga continues and then ends as `resolved`, because it may lack or repeat a write.
+    case suspect
     /// The saga has ended, but a participant has lost a step or a compensation.
     case incomplete
     /// The saga held keys, but its coordinator partition has no record of it. It gets a record that
@@ -41,6 +45,8 @@ package struct SuspectSaga: Hashable, Sendable {
 ///    and reservations only provide fairness.
 /// 4. A saga that was releasing its keys releases all of them again, because a participant may have
 ///    lost a release that the coordinator has recorded.
+/// 5. A saga with stages continues even if an earlier stage is torn, because its tasks may still
+///    need their compensations. It then ends as `resolved`.
 struct SagaRepair: Sendable {
   /// A record to write, or to delete if `record` is `nil`.
   struct Change: Hashable, Sendable {
@@ -81,14 +87,27 @@ struct SagaRepair: Sendable {
   private mutating func check(
     _ record: SagaRecord, version: LogIndex, in partition: Int, claims: [WriteIntent]
   ) {
-    if let outcome = Self.decidedOutcome(of: record) {
-      let isTorn = outcome != .compensated && hasLostStep(record)
+    if record.isStaged, record.outcome == nil, record.isParked || isIntact(record, claims: claims) {
+      var resumed: SagaRecord = record
+      // The participants have no rows left from which to tell what a lost stage has written.
+      let isBehind: Bool = record.operations.contains {
+        $0.writes && !$0.isAP
+          && participant(of: $0).mentioned[record.run.coordinator] ?? .zero
+            > partitions[partition].lastVersion
+      }
+      resumed.isSuspect = record.isSuspect || isBehind || hasLostStep(record)
+      resumed.repeatReleases()
+      if !record.isParked { continuing.insert(record.run) }
+      if resumed != record { store(resumed, version: version, in: partition) }
+      note(record, resumed.isSuspect ? .suspect : record.isParked ? .waits : .continues)
+    } else if let outcome = Self.decidedOutcome(of: record) {
+      let isTorn = (outcome != .compensated || record.isStaged) && hasLostStep(record)
       let isUncompensated = outcome != .completed && hasLostCompensation(record)
       if isTorn || isUncompensated { note(record, .incomplete) }
       // A saga that is releasing its keys can always finish. However, the release would publish a
       // pending value whose compensation was lost, so recovery removes those locks itself.
       if record.outcome == nil, !isUncompensated { resume(record, version: version, in: partition) }
-    } else if claims.allSatisfy({ $0.run == record.run }), participantsAgree(with: record) {
+    } else if isIntact(record, claims: claims) {
       resume(record, version: version, in: partition)
       note(record, .continues)
     } else {
@@ -97,11 +116,15 @@ struct SagaRepair: Sendable {
     }
   }
 
+  private func isIntact(_ record: SagaRecord, claims: [WriteIntent]) -> Bool {
+    claims.allSatisfy { $0.run == record.run } && participantsAgree(with: record)
+  }
+
   private mutating func store(_ record: SagaRecord, version: LogIndex, in partition: Int) {
-    var writer = ByteWriter()
-    record.encode(into: &writer)
-    let stored = Record(version: version, value: writer.take())
-    changes[partition].append(Change(name: KeyName(.sagas, record.id.name), record: stored))
+    var stored = Record(version: version, value: record.encoded)
+    if record.isParked { stored.deadline = ExpiryDeadline(record.wait?.timer ?? 0) }
+    let name = KeyName(record.isParked ? .parkedSagas : .sagas, record.id.name)
+    changes[partition].append(Change(name: name, record: stored))
   }
 
   private mutating func resume(_ record: SagaRecord, version: LogIndex, in partition: Int) {
@@ -134,9 +157,12 @@ struct SagaRepair: Sendable {
     record.operations.indices.contains { isLost($0, of: record) }
   }
 
-  /// Whether a step has a version beyond the end of its participant's log.
+  /// Whether a step or its reversal has a version beyond the end of its participant's log.
   private func isLost(_ number: Int, of record: SagaRecord) -> Bool {
     let operation = record.operations[number]
+    if record.isStaged, record.reversals[number] > participant(of: operation).lastVersion {
+      return true
+    }
     return switch record.results[number] {
     case .written(let version), .deleted(_, let version), .added(_, let version),
       .appended(_, let version):
@@ -157,8 +183,11 @@ struct SagaRepair: Sendable {
 
   /// Whether the coordinator knows that a step of the current run is not in effect.
   private static func isCompensated(_ number: Int, of record: SagaRecord) -> Bool {
-    switch record.state {
-    case .running, .stuck: false
+    // The row of an unwinding run belongs to the reversal.
+    guard !record.stage.isUnwinding else { return false }
+    return switch record.state {
+    case .running, .waiting, .stuck: false
+    case .ending(let ending) where ending.next?.isUnwinding == false && !ending.pauses: false
     case .compensating(let undoing):
       undoing.steps[number] == .done
         && !record.events.contains { $0.kind == .skipped && $0.step == number }
@@ -186,14 +215,18 @@ struct SagaRepair: Sendable {
       }
       // A check or a kept step has an old version, so only its row shows whether its write intent
       // has survived.
-      let hasLostIntent = (0..<running.step).contains { at in
+      let hasLostIntent = (record.stage.start..<max(record.stage.start, running.step)).contains {
+        at in
         if case .applied? = rows[at]?.state { return false }
         let step = record.operations[at]
         return step.takesIntent && (step.isCheck || record.isKept(at))
       }
-      return !isReleased && !hasLostIntent && !hasLostStep(record)
+      let hasLostWrite: Bool = rows.indices.dropFirst(record.stage.start).contains {
+        !record.stage.isUnwinding && isLost($0, of: record)
+      }
+      return !isReleased && !hasLostIntent && !hasLostWrite
         && rows.dropFirst(running.step + 1).allSatisfy { $0 == nil }
-    case .compensating, .ending, .ended:
+    case .compensating, .waiting, .ending, .ended:
       // The next run would not repeat a step that was left in place.
       return !hasLostCompensation(record)
         && !record.operations.indices.contains {
@@ -212,7 +245,7 @@ struct SagaRepair: Sendable {
     var resolved = SagaRecord(
       record.id, title: record.title, digest: record.digest, operations, run: record.run,
       milliseconds: record.age.milliseconds)
-    resolved.execute(.abort)
+    SagaCommand.abort.execute(on: &resolved)
     resolved.handleUndoResponse(0, .closed)
     return resolved
   }
@@ -249,10 +282,20 @@ struct SagaRepair: Sendable {
     guard let record = records[lock.saga], lock.run <= record.run else { return false }
     let isEarlierRun = lock.run < record.run
     // The first write of a key is the last to be compensated.
-    let first = record.operations.firstIndex { !$0.isCheck && KeyName($0.keyspace, $0.key) == key }
+    let first = record.operations.indices.first {
+      let step: SagaOperation = record.operations[$0]
+      return step.writes && KeyName(step.keyspace, step.key) == key
+        && !record.operations.isUndoneAfterRelease($0)
+    }
     guard let first else { return isEarlierRun }
     let row = participant(of: record.operations[first]).steps[.init(run: lock.run, number: first)]
     if case .undone = row?.state.state { return false }
+    // The lock may belong to the last run of an earlier stage, and only its release was lost.
+    if first < record.stage.start, !record.stage.isUnwinding, let result = record.results[first],
+      row?.state.state == .applied(result)
+    {
+      return false
+    }
     return isEarlierRun || Self.isCompensated(first, of: record)
   }
 

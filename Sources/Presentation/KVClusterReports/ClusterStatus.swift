@@ -243,6 +243,7 @@ package struct ClusterStatus: Sendable {
       let count = Measure.counted(stuckSagas, "stuck saga")
       lines += TextLayout.wrapped("\(count): run 'kvctl saga ls --stuck'.", width: width)
     }
+    for line in WaitingSagas(self).sentences { lines += TextLayout.wrapped(line, width: width) }
     if let oldestTransaction { lines += TextLayout.wrapped(oldestTransaction.text, width: width) }
     let missing = MissingCopies(self)
     for row in rows {
@@ -359,6 +360,7 @@ package struct ClusterStatus: Sendable {
       "leaders_gathered_in": view.map.gatheringZone.map(JSON.text) ?? .null,
       "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
+      "waiting_sagas": .array(WaitingSagas(self).json),
       "holder_advice": .array(HolderStatus(self).advice.map(JSON.text)),
       "last_backup_at_ms": lastBackup.map { .unsigned($0) } ?? .null,
       "oldest_transaction": oldestTransaction?.json ?? .null,

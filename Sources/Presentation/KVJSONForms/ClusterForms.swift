@@ -1,8 +1,9 @@
 package import KVBase
 package import KVClient
 package import KVCommand
+internal import KVSaga
 
-// The JSON forms of alarms, keyspaces and sagas, which `kvctl` and a node have in common.
+// The JSON forms of alarms, keyspaces, sagas and tasks, which `kvctl` and a node have in common.
 
 extension Alarm {
   package var jsonMembers: [JSON.Member] {
@@ -64,11 +65,42 @@ extension Saga {
     let steps = steps.map {
       JSON.object(
         [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
-          + Self.marks(isLeftInPlace: $0.isLeftInPlace, isOutOfBounds: $0.isOutOfBounds))
+          + Self.marks(isLeftInPlace: $0.isLeftInPlace, isOutOfBounds: $0.isOutOfBounds)
+          + ($0.reported.map { [.init("result", .encoded($0.json))] } ?? []))
     }
     members.append(.init("steps", .array(steps)))
+    if let waiting { members.append(.init("waiting", waiting.json)) }
     if isPurged { members.append(.init("purged", .bool(true))) }
     if let existed { members.append(.init("existed", .bool(existed))) }
+    return .object(members)
+  }
+}
+
+extension Saga.Wait {
+  fileprivate var json: JSON {
+    let fields: KeyValuePairs<String, JSON?> = [
+      "for": .text(kind.rawValue), "step": .text(step), "queue": queue.map(JSON.text),
+      "since_ms": .unsigned(sinceMilliseconds),
+      "deadline_ms": deadlineMilliseconds.map(JSON.unsigned),
+      "claims": kind == .task ? .integer(Int64(claims)) : nil,
+      "claimed_until_ms": claimedUntilMilliseconds.map(JSON.unsigned),
+      "last_error": lastError.map(JSON.text), "cancelled": isCancelled ? .bool(true) : nil,
+    ]
+    return .object(fields.compactMap { name, value in value.map { JSON.Member(name, $0) } })
+  }
+}
+
+extension SagaTask {
+  package var json: JSON {
+    var members: [JSON.Member] = [
+      .init("token", .text(token)), .init("key", .text(key)), .init("saga", .text(saga)),
+      .init("step", .text(step)), .init("attempt", .integer(Int64(attempt))),
+      .init("input", claimed.map { .encoded($0.inputJSON) } ?? .text(input)),
+    ]
+    if let undoes { members.append(.init("undoes", .text(undoes))) }
+    if let result: StepResult = claimed?.result {
+      members.append(.init("result", .encoded(result.json)))
+    }
     return .object(members)
   }
 }

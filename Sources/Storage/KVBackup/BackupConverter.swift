@@ -40,6 +40,8 @@ package struct BackupConverter: Sendable {
   private var collections: [Collection: Int] = [:]
   private var nextCollections: [Place: UInt64] = [:]
   private var sagaCutoffs: [UInt64?]
+  /// The lengths of the queues of parked sagas in each partition.
+  private var sagaQueues: [[SagaQueue: UInt64]]
 
   package init(
     _ manifest: BackupManifest, keyspaces: [KeyspaceID: KeyspaceDescriptor], elapsed: [UInt64],
@@ -51,6 +53,7 @@ package struct BackupConverter: Sendable {
     self.elapsed = elapsed
     self.version = version
     sagaCutoffs = elapsed.map { _ in nil }
+    sagaQueues = elapsed.map { _ in [:] }
   }
 
   /// Whether a data file can have rows that `convert` keeps.
@@ -73,7 +76,7 @@ package struct BackupConverter: Sendable {
     }
     defer { converted = [] }
     for var row in page.rows where row.keyspace != .deadlines {
-      if row.keyspace == .sagas || row.keyspace == .sagaState || row.keyspace == .sagaArchive {
+      if [.sagas, .sagaState, .sagaArchive, .parkedSagas].contains(row.keyspace) {
         if version == nil { try convertSaga(row.keyspace, row.key, RecordFormat.decode(row.value)) }
       } else if let keyspace = keyspaces[row.owner] {
         guard plane == .ap else {
@@ -99,6 +102,11 @@ package struct BackupConverter: Sendable {
     for case (let partition, let cutoff?) in sagaCutoffs.enumerated() {
       let name = Bytes([SagaRowName.Kind.cutoff.rawValue])
       add(.sagaState, name, Self.record(of: cutoff), to: partition)
+    }
+    for (partition, lengths) in sagaQueues.enumerated() {
+      for (queue, length) in lengths.sorted(by: { $0.key < $1.key }) {
+        add(.sagaState, SagaRowName.of(queue), Self.record(of: length), to: partition)
+      }
     }
     return converted
   }
@@ -220,11 +228,20 @@ package struct BackupConverter: Sendable {
       guard saga.outcome != nil || keepsSagas else {
         return raiseCutoff(of: home(of: key), to: saga.id.createdMilliseconds)
       }
-      saga.moveSteps(to: successor)
-      var writer = ByteWriter()
-      saga.encode(into: &writer)
-      record.value = writer.take()
-      return add(.sagas, key, record, to: home(of: key))
+      saga.moveSteps { step in
+        let old = KeyName(step.keyspace, step.key)
+        step.keyspace = successor(step.keyspace)
+        // A context is valid only for one key of one keyspace.
+        let context = step.context.flatMap { try? VersionContext(decoding: $0, for: old) }
+        if let context { step.context = context.encoded(for: KeyName(step.keyspace, step.key)) }
+      }
+      record.value = saga.encoded
+      if keyspace == .parkedSagas, let queue: SagaQueue = saga.queue {
+        sagaQueues[source][queue, default: 0] += 1
+        let row = Record(version: record.version, value: Bytes())
+        add(.sagaQueues, QueuePlace(saga).key(in: queue), row, to: source)
+      }
+      return add(keyspace, key, record, to: home(of: key))
     }
     switch SagaRowName.Kind(rawValue: key[0]) {
     case .endTime:
@@ -238,9 +255,9 @@ package struct BackupConverter: Sendable {
       var name = ByteReader(key[1..<key.count])
       guard let keyspace = keyspaces[KeyspaceID(try name.read(UInt32.self))] else { return }
       add(.sagaState, SagaRowName.of(keyspace.id, name.readRest()), record, to: source)
-    case .step where keepsSagas, .watermark where keepsSagas:
+    case .step where keepsSagas, .watermark where keepsSagas, .starter where keepsSagas:
       add(.sagaState, key, record, to: source)
-    case .key, .step, .watermark, nil: break
+    case .key, .step, .watermark, .starter, .queue, nil: break
     }
   }
 

@@ -122,12 +122,15 @@ struct GroupState {
   }
 
   /// The queues that may expire rows. A staged keyspace must wait until its rows are complete, and
-  /// a fenced one must get no further revision.
+  /// a fenced one must get no further revision. The timers of sagas wait for room in memory.
   var activeDeadlines: DeadlineBounds {
     let staged = progress.stagedKeyspace
     let fenced = progress.fence?.keyspace
-    guard staged != nil || fenced != nil else { return deadlines }
-    return deadlines.excluding { $0.keyspace == staged || $0.keyspace == fenced }
+    let defersTimers: Bool = sagas.defersTimers
+    guard staged != nil || fenced != nil || defersTimers else { return deadlines }
+    return deadlines.excluding {
+      $0.keyspace == staged || $0.keyspace == fenced || defersTimers && $0.kind == .sagaTimer
+    }
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
@@ -136,7 +139,7 @@ struct GroupState {
   {
     guard !progress.isRestoring else { return (nil, nil, nil, false) }
     var own = histories.isEmpty ? nil : histories.nextToTrim?.trimAt
-    if !databases.isEmpty, databases.nextToCount != nil { own = 0 }
+    if !databases.isEmpty && databases.nextToCount != nil || sagas.needsRefill { own = 0 }
     let all = firstDeadlines(before: own) { $0 != .absoluteRecord }
     let unpaced = firstDeadlines(before: own) { !$0.isPaced }
     let onlyReceipts: Bool = own == nil && deadlines.bounds.count == 1 && deadlines.mayHaveReceipts

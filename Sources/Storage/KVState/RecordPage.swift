@@ -28,12 +28,14 @@ struct RecordPage {
     _ scan: ScanCommand, of stateKey: StateKey, in view: some StateView, _ pending: [PendingRecord],
     omitting expired: ExpiredRecords
   ) throws(StorageError) -> ReadResult {
+    let isOfSagas: Bool = scan.keyspace == .sagas
+    let pending = isOfSagas ? try ParkedSagas.records(in: scan, stateKey, in: view) : pending
     let from = stateKey.record(scan.keyspace, scan.from)
     let to = scan.to.map { stateKey.record(scan.keyspace, $0) }
     var page = RecordPage(
       limit: min(max(scan.limit, 0), Limits.pageRecords), keysOnly: scan.keysOnly,
       descending: scan.descending, group: stateKey.group, pending: pending[...])
-    if scan.isCounted { page.runs = Runs() }
+    if scan.isCounted, !isOfSagas { page.runs = Runs() }
     page.records.reserveCapacity(min(page.limit, StateLimits.reservedPageRecords))
     try view.scan(
       from: from, to: to ?? stateKey.records(of: scan.keyspace).to, descending: scan.descending

@@ -126,6 +126,7 @@ package struct PinnedRead<Store: StateStore> {
       if let pending, let record = try pending.record(keyspace, key) { return record }
       let stored = try view.get(stateKey.record(keyspace, key))
       if stored == nil, keyspace == .sagas {
+        if let parked = try ParkedSagas.record(of: key, stateKey, in: view) { return parked }
         return try SagaArchive.record(of: key, stateKey, in: view)
       }
       let found: Record? = try RecordFormat.record(ifStored: stored, of: group, key)
@@ -255,6 +256,7 @@ extension StateMachines {
         for: clock, hasLocks: !groups[slot: slot].transactions.parts.isEmpty)
       // `ExpiredRecords` needs a view.
       return record.hasExpired(by: time) ? .none : .some(record)
+    case .absent where keyspace == .sagas && groups[slot: slot].sagas.hasParked: return .none
     case .absent where keyspace == .sagas && groups[slot: slot].deadlines.mayHaveReceipts:
       guard case .absent = try store.probe(stateKey.record(.sagaArchive, key)) else { return .none }
       return .some(nil)

@@ -49,7 +49,7 @@ struct Overview: Sendable {
     ]
     for name in [
       "cluster", "epoch", "replication", "holder_advice", "leaders_gathered_on",
-      "leaders_gathered_in",
+      "leaders_gathered_in", "waiting_sagas",
     ] {
       members.append(.init(name, summary[name] ?? .null))
     }

@@ -87,8 +87,10 @@ struct SagaSurvey: Sendable {
   func json(now: ContinuousClock.Instant) -> JSON {
     let listed = (shown?.listed ?? []).map { saga in
       var saga = saga
-      // A reason can quote a record's value.
+      // A reason can quote a record's value, and a result is the application's data.
       saga.reason = nil
+      saga.waiting?.lastError = nil
+      for at in saga.steps.indices { saga.steps[at].reported = nil }
       return saga.json()
     }
     let counts = Self.states.map {

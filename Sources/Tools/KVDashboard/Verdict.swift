@@ -87,6 +87,8 @@ struct Verdict: Hashable, Sendable {
     if overview.sagas.stuck > 0 {
       found.append(Measure.counted(overview.sagas.stuck, "stuck saga"))
     }
+    let unserved: Int = WaitingSagas(overview.status).queuesWithoutWorkers
+    if unserved > 0 { found.append(Measure.counted(unserved, "task queue") + " without workers") }
     return found
   }
 

@@ -27,7 +27,8 @@ enum Bench {
         "op", value: "OP", default: "put",
         "workload: put, get, mixed (half puts, half gets), scan, fill (put every key once, in a"
           + " scattered order), saga (increment several counters"
-          + " in a saga), steps (increment them one by one, without a saga), transfer (sagas that"
+          + " in a saga), task (a saga of one task, with a worker for each client),"
+          + " steps (increment them one by one, without a saga), transfer (sagas that"
           + " move 1 between two accounts, half of the clients in each direction), txn (compare a"
           + " version, then put two keys), cross (a transaction that puts two keys in two"
           + " partitions), atomic (one that gets them), watch (the time from the start of a put to"

@@ -232,7 +232,7 @@ final class LoadThread: @unchecked Sendable {
       }
       call(client, .transaction(Transaction(keyspace: .default, then: operations)))
     // `SagaLoad` and `CoordinationLoad` run these operations.
-    case .saga, .steps, .transfer, .txn, .watch, .lock: end()
+    case .saga, .task, .steps, .transfer, .txn, .watch, .lock: end()
     }
   }
 

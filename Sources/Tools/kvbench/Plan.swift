@@ -9,12 +9,12 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock, cross, atomic, fill
+    case put, get, mixed, scan, saga, task, steps, transfer, txn, watch, lock, cross, atomic, fill
     var readsKeys: Bool { self == .get || self == .mixed || self == .scan || self == .atomic }
     var spansPartitions: Bool { self == .cross || self == .atomic }
     var onlyPuts: Bool { self == .put || self == .fill }
     /// Whether each operation changes several records.
-    var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
+    var hasSteps: Bool { [.saga, .task, .steps, .transfer].contains(self) }
     var isCoordination: Bool { self == .txn || self == .watch || self == .lock }
     /// Whether the workload uses the public client API, with one task for each client.
     var usesTasks: Bool { hasSteps || isCoordination }

@@ -4,8 +4,8 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 
-/// The `saga`, `transfer` and `steps` workloads, which change counters in a saga or with plain
-/// writes. As in an application, each client is a task that waits for one operation to finish
+/// The `saga`, `task`, `transfer` and `steps` workloads, which run sagas or change counters with
+/// plain writes. As in an application, each client is a task that waits for one operation to finish
 /// before starting the next.
 final class SagaLoad: Sendable {
   private let plan: Plan
@@ -30,15 +30,31 @@ final class SagaLoad: Sendable {
     let from = ContinuousClock.now + .seconds(plan.warmup)
     let until = from + .seconds(plan.seconds)
     var total = LoadResult()
+    let workers: [Task<Void, Never>] = plan.op == .task ? connections.map(startWorker) : []
     await withTaskGroup(of: LoadResult.self) { group in
       for number in 0..<plan.clients {
         group.addTask { await self.runOne(number, from: from, until: until) }
       }
       for await result in group { total.merge(result) }
     }
+    for worker in workers { worker.cancel() }
+    for worker in workers { await worker.value }
     for client in connections { await client.close() }
     total.denial = denial.withLock { $0 }
     return total
+  }
+
+  private func startWorker(on client: Client) -> Task<Void, Never> {
+    let parallel: Int = min((plan.clients - 1) / connections.count + 1, TaskWorker.maximumParallel)
+    return Task {
+      do throws(KVError) {
+        try await client.work(on: "bench", parallel: parallel, options: options) { _ in
+          .completed([:])
+        }
+      } catch {
+        _ = note(error)
+      }
+    }
   }
 
   @concurrent
@@ -58,6 +74,10 @@ final class SagaLoad: Sendable {
         let elapsed = ContinuousClock.now - (from - .seconds(plan.warmup))
         result.transfers.record(outcome.state, from: source, after: elapsed)
         problem = outcome.problem
+      } else if plan.op == .task {
+        var saga = SagaBuilder("bench")
+        saga.task("bench", undoQueue: nil)
+        problem = await run(saga, client).problem
       } else {
         let keys = (0..<plan.steps).map { _ in "counter-\(random.below(UInt64(plan.keys)))" }
         problem =

@@ -25,6 +25,7 @@ enum Kvctl {
     ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),
     ("Sagas", SagaCommands.all),
+    ("Tasks of sagas", TaskCommands.all),
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Load", [TopCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),

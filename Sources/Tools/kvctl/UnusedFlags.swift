@@ -5,13 +5,13 @@ internal import KVCommandLine
 enum UnusedFlags {
   private static let withoutJSON = [
     "saga validate", "saga plan", "saga abort", "saga retry", "saga skip", "saga resolve", "import",
-    "lock", "completion",
+    "lock", "completion", "saga signal", "task renew", "task complete", "task fail", "task retry",
   ]
   /// A group's name stands for all its commands.
   private static let withTable = [
     "get", "scan", "siblings", "hints", "status", "ring", "plan", "verify", "upgrade", "whoami",
     "keyspace ls", "saga get", "saga history", "saga ls", "saga plan", "user list", "user show",
-    "role list", "role show", "auth status", "auth enable", "certs list", "top",
+    "role list", "role show", "auth status", "auth enable", "certs list", "top", "task ls",
   ]
 
   /// Throws for the input that must not be ignored, and returns warnings about the rest.

@@ -29,22 +29,14 @@ import Testing
     #expect(plan.steps[0].mutation == .put(value: Bytes(expected.line)))
   }
 
-  @Test(
-    arguments: [
-      (#""add": {"key": "${x}", "delta": "${x}"}"#, nil),
-      (#""put": {"key": "1", "value": 1}"#, "only with some inputs"),
-      (
-        #""put": {"keyspace": "cache", "key": "t", "value": 1}"#,
-        "only if 'cache' is an ap keyspace"
-      ),
-    ] as [(String, String?)])
-  func aSagaThatMayRunIsValid(last: String, expected: String?) throws {
-    let warning = try saga(endingWith: last).validate()
-    #expect(expected.map { warning?.contains($0) == true } ?? (warning == nil), "\(warning as Any)")
+  @Test(arguments: [
+    #""add": {"key": "${x}", "delta": "${x}"}"#, #""put": {"key": "ticket", "value": 1}"#,
+  ])
+  func anyKeyCanBeWrittenAfterThePivot(last: String) throws {
+    #expect(try saga(endingWith: last).validate() == nil)
   }
 
   @Test(arguments: [
-    (#""put": {"key": "ticket", "value": 1}"#, "not allowed after the pivot"),
     (#""add": {"key": "${x}", "delta": "one ${x}"}"#, "is not an integer"),
     (#""put": {"keyspace": "${x}", "key": "t", "value": 1}"#, "a keyspace name must"),
     (#""add": {"key": "", "delta": 1}"#, "invalid key length"),

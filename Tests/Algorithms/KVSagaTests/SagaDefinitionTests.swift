@@ -144,21 +144,21 @@ import Testing
     var record = SagaRecord(id, digest: plan.digest, plan.steps, run: run, milliseconds: 6)
     record.handleStepResponse(0, attempt: 0, .applied(.added(value: 17, version: LogIndex(9))))
     var atPivot = record
-    record.execute(.abort)
+    SagaCommand.abort.execute(on: &record)
     // The step in flight is compensated too.
     guard case .compensating(let undoing) = record.state else {
       Issue.record("\(record.state)")
       return
     }
     #expect(undoing.steps == [.waiting, .waiting, .unnecessary, .unnecessary])
-    #expect(record.refusal(of: .abort) == .decided)
+    #expect(SagaCommand.abort.refusal(by: record) == .decided)
     // The pivot may have taken effect, so its participant decides the outcome.
     atPivot.handleStepResponse(1, attempt: 0, .applied(.written(version: LogIndex(10))))
-    atPivot.execute(.abort)
+    SagaCommand.abort.execute(on: &atPivot)
     #expect(atPivot.messages.map(\.body) == [.fence])
     var late = atPivot
     late.handleCancelResponse(2, .applied(.written(version: LogIndex(11))))
-    #expect(late.refusal(of: .abort) == .decided)
+    #expect(SagaCommand.abort.refusal(by: late) == .decided)
     #expect(late.messages.map(\.number) == [3])
     atPivot.handleCancelResponse(2, .never)
     #expect(atPivot.cause == .aborted(step: 2))
@@ -174,11 +174,6 @@ import Testing
       (good, "\"stock\"", "\"lost\"", "unknown keyspace 'lost'"),
       (good, "\"stock\"", "\"carts\"", "an ap keyspace"),
       (good, "\"key\": \"paid/${id}\"", "\"key\": \"${book.version}\"", "the key cannot depend"),
-      (
-        good, "\"keyspace\": \"orders\", \"key\": \"${id}\", \"value\": \", sent\"",
-        "\"keyspace\": \"orders\", \"key\": \"x\", \"value\": \", sent\"",
-        "a step before the pivot has changed"
-      ),
       (good, "500", "5", "between 10 ms and one day"),
       (good, "\"timeout_ms\": 500", "\"retry\": {\"times\": 101}", "between 0 and 100"),
       (good, "\"timeout_ms\": 500", "\"retry\": {\"pause_ms\": 1}", "missing field 'times'"),

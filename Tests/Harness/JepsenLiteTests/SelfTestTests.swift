@@ -49,7 +49,7 @@ import Testing
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
     let faults =
       NodeFaults.declarations + RedisFault.declarations + BackupFault.declarations
-      + CoordinationFault.declarations + SessionFault.declarations
+      + CoordinationFault.declarations + SessionFault.declarations + SagaWorkerFault.declarations
     let names = faults.map(\.name)
     #expect(names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: names))

@@ -109,6 +109,10 @@ import Testing
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
     ("access", Request(.access(.everyone))),
     ("usage-load", Request(.usage(.load))), ("usage-sizes", Request(.usage(.sizes))),
+    (
+      "task-poll",
+      Request(.tasks(TaskPoll(SagaQueue(.task, .default, "q"), count: 2, wait: .seconds(3))))
+    ),
     ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
     (
       "repair",
@@ -314,7 +318,7 @@ import Testing
           AccessReport(
             epoch: Epoch(4), mode: .require, caller: "alice", table: AccessGoldenBytesTests.table)))
     ),
-    ("usage", .admin(.usage(usage))),
+    ("usage", .admin(.usage(usage))), ("tasks", .admin(.tasks(["a", "bc"]))),
     ("verify-running", .admin(.verify(.running(after: LogIndex(77))))),
     ("verify-done", .admin(.verify(.done(comparison)))),
     ("backup-replicas", .admin(.backup(.replicas(epochs: [Epoch(3), nil])))),

@@ -77,7 +77,7 @@ private func encoded(_ reply: Reply, _ layout: FieldLayout = .extensible) -> Byt
     "full-map": "3 (2 16 [(12 s s 4 <8> e)] [(8 [8] [8] {(4 [8] [8] [8] e 8)})] 10 [(4 s k *)]"
       + " [8] 11 [8] 4 [8] {(24 e)} 8 {(8 (4 s k *) 5)} [(13)] 4 {s}) [4]",
     "full-status": "3 28 s 30 [(4 e 52 [8])] [(4 e 8 e 24)] s 24 [(28)] s [8] 36 {(12 e 10)}"
-      + " {(e 56 [4])}",
+      + " {(e 56 [4])} [(*)]",
     "full-health": "3 13 s <(s s)>", "full-error": "e 1 e 16 s {(12 [(4 s)])} e e 2",
     "access": "3 8 e s (1 [(s [s] \(grants) [(41)] 4)] [(s \(grants))]) 1",
     "usage": "3 4 [(6 s 24)] 8 [2] [(20)]", "verify-done": "3 13 [(18)]", "verify-running": "3 9",

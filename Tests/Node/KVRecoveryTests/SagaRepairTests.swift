@@ -259,7 +259,7 @@ import Testing
 
   @Test func aValueWhoseCompensationWasLostIsNotPublished() {
     var before = inventories([1, 1, 0])
-    before[0].sagas[0].record.execute(.abort)
+    SagaCommand.abort.execute(on: &before[0].sagas[0].record)
     before[0].sagas[0].record.handleUndoResponse(0, .undone)
     let repair = SagaRepair(before)
     #expect(repair.suspects.map(\.finding) == [.incomplete])
@@ -286,7 +286,7 @@ import Testing
   /// An operator has skipped the second compensation, and the first is either lost or skipped too.
   @Test(arguments: [true, false]) func aResolvedSagaIsListedIfItLostACompensation(isLost: Bool) {
     var before = inventories([2, 1, 1])
-    before[0].sagas[0].record.execute(.abort)
+    SagaCommand.abort.execute(on: &before[0].sagas[0].record)
     before[0].sagas[0].record.handleUndoResponse(1, .closed)
     before[0].sagas[0].record.handleUndoResponse(0, isLost ? .undone : .closed)
     #expect(SagaRepair(before).suspects.map(\.finding) == (isLost ? [.incomplete] : []))

@@ -132,6 +132,7 @@ extension FuzzTarget {
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.redis(redisCallSample()), group: GroupID(1)),
     Request(.usage(.load)), Request(.usage(.sizes)),
+    Request(.tasks(TaskPoll(SagaQueue(.task, .default, "q"), count: 2, wait: .seconds(3)))),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
     Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(1))))),
     Request(
@@ -185,7 +186,7 @@ extension FuzzTarget {
     ]),
     .admin(.backup(.replicas(epochs: [Epoch(3), nil]))),
     .admin(.backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k")))),
-    .admin(.usage(usageSample())),
+    .admin(.usage(usageSample())), .admin(.tasks(["a", "bc"])),
     .admin(
       .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space"))),
     .admin(

@@ -21,11 +21,29 @@ extension FuzzTarget {
       plan.steps, run: SagaRun(coordinator: GroupID(3), index: LogIndex(9)), milliseconds: 7)
   }
 
+  private static var stagedPlan: SagaPlan {
+    let task = OutsideStep(queue: "q", undoQueue: "r", results: ["id"])
+    let steps = [
+      SagaOperation(task, named: "pay", in: .default, input: "5", role: .compensatable),
+      SagaOperation(.default, "a", .add(delta: 1), role: .compensatable),
+      SagaOperation(OutsideStep(queue: nil), named: "approve", in: .default, role: .pivot),
+      SagaOperation(.default, "b", .put(value: "1"), role: .retriable),
+    ]
+    return SagaPlan(createdMilliseconds: 5, title: "order", steps: steps).withStages
+  }
+
+  private static var requests: [SagaRequest] {
+    let claim = OutsideRequest(.claim(milliseconds: 500), in: SagaQueue(.task, .default, "q"))
+    let signal = OutsideRequest(
+      .signal(.fail(reason: "no")), in: SagaQueue(.signal, .default, "approve"))
+    return [.start(plan), .start(stagedPlan), .command(.skip), .outside(claim), .outside(signal)]
+  }
+
   /// The saga requests of clients, the saga messages between groups, and the stored saga rows.
   static let sagas: [FuzzTarget] = [
     FuzzTarget(
       name: "saga request",
-      seeds: { [SagaRequest.start(plan).encoded.array, SagaRequest.command(.skip).encoded.array] },
+      seeds: { requests.map(\.encoded.array) },
       run: { bytes in
         guard let request = try? SagaRequest(decoding: bytes) else { return false }
         // A node validates a plan before it proposes it.
@@ -57,7 +75,9 @@ extension FuzzTarget {
         left.handleUndoResponse(0, .leftInPlace)
         var broken = undone
         broken.handleUndoResponse(0, .outOfBounds)
-        return [record, undone, left, broken].map { record in
+        let staged = SagaRecord(
+          record.id, title: "order", digest: 1, stagedPlan.steps, run: record.run, milliseconds: 7)
+        return [record, undone, left, broken, staged].map { record in
           var writer = ByteWriter()
           record.encode(into: &writer)
           return writer.bytes

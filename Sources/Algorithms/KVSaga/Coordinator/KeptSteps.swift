@@ -21,14 +21,11 @@ extension KeptSteps {
     }
   }
 
-  /// Returns whether a kept step has written a result that the next run would compute again.
-  func usesRecomputedResult(of operations: [SagaOperation]) -> Bool {
-    for at in operations.indices where contains(at) {
-      for case .answer(let source, _) in operations[at].value?.pieces ?? []
-      where !contains(source) {
-        return true
-      }
+  /// Returns whether a kept step has written a result that a run from `start` would compute again.
+  func usesRecomputedResult(of operations: [SagaOperation], from start: Int) -> Bool {
+    operations.indices.contains { at in
+      contains(at)
+        && operations[at].value?.sources.contains { $0 >= start && !contains($0) } == true
     }
-    return false
   }
 }

@@ -8,22 +8,27 @@ internal import KVCommand
 /// - the age, the current run, u32 number of runs, u8 steps reached, u8 `isIncomplete`
 /// - the results, the compensation cause, the state, u8 event count, the events
 /// - from format version 2, the u32 mask of the steps that were left in place
-/// - in format version 3, the u32 mask of the steps whose compensation broke their bounds
+/// - from format version 3, the u32 mask of the steps whose compensation broke their bounds
+/// - in format version 4, the `SagaStage`, u8 `isRestored`, u8 `isSuspect`, the starter (short
+///   string), and for each step the u64 version of its reversal
 ///
 /// An absent result or cause is encoded as u8 0. A record has the lowest format version that can
-/// hold it. Format 2 needs `ClusterVersion.second`, and format 3 needs `ClusterVersion.fourth`.
+/// hold it. Format 2 needs `ClusterVersion.second`, format 3 needs `ClusterVersion.fourth`, and
+/// format 4 needs `ClusterVersion.sixth`.
 ///
 /// An unfinished saga has no end time, and readers ignore that field. From `ClusterVersion.sixth`
 /// on, it holds the state of a restart: u32 `isExact` (0 or 1) and the u32 mask of the kept steps.
-/// Clients decode these records themselves, and could not follow a saga in a further format.
+/// Clients decode these records themselves, so only a saga with stages may have format 4.
 extension SagaRecord {
   private var format: UInt8 {
+    if isStaged { return 4 }
     if outOfBounds != 0 || operations.contains(where: \.isExtended) { return 3 }
     return leftInPlace != 0 ? 2 : 1
   }
 
   /// The version that a group needs in order to restore the encoded record.
   package static func requiredVersion(of stored: Bytes) -> ClusterVersion {
+    if stored.hasPrefix(Bytes([4])) { return .sixth }
     var reader = ByteReader(stored)
     if let head = try? EndedSaga.Head(from: &reader), !head.hasEnded, head.saga.milliseconds != 0 {
       return .sixth
@@ -57,11 +62,23 @@ extension SagaRecord {
     for event in events { event.encode(into: &writer) }
     if format >= 2 { writer.append(leftInPlace) }
     if format >= 3 { writer.append(outOfBounds) }
+    guard isStaged else { return }
+    stage.encode(into: &writer)
+    writer.append(isRestored)
+    writer.append(isSuspect)
+    writer.append(short: starter)
+    for version in reversals { writer.append(version.rawValue) }
   }
 
-  /// Gives the steps of a saga other keyspace IDs. A repeated request still matches.
-  package mutating func moveSteps(to successor: (KeyspaceID) -> KeyspaceID) {
-    for at in operations.indices { operations[at].keyspace = successor(operations[at].keyspace) }
+  package var encoded: Bytes {
+    var writer = ByteWriter()
+    encode(into: &writer)
+    return writer.take()
+  }
+
+  /// Adapts the steps of a saga to other keyspace IDs. A repeated request still matches.
+  package mutating func moveSteps(_ move: (inout SagaOperation) -> Void) {
+    for at in operations.indices { move(&operations[at]) }
     digest = Self.movedDigest(title: title, operations)
   }
 
@@ -69,6 +86,11 @@ extension SagaRecord {
   /// equal the ordinary digest of a plan without values.
   static func movedDigest(title: String, _ steps: [SagaOperation]) -> UInt64 {
     ~SagaPlan(createdMilliseconds: 0, title: title, steps: steps.map(\.withoutValues)).digest
+  }
+
+  /// Whether only a saga with stages can be in this state.
+  private var needsStages: Bool {
+    if case .ending(let ending) = state { ending.next != nil } else { wait != nil }
   }
 
   /// Decodes a record that occupies all of `bytes`.
@@ -100,6 +122,14 @@ extension SagaRecord {
     for _ in 0..<(try reader.read(UInt8.self)) { events.append(try SagaEvent(from: &reader)) }
     if head.format >= 2 { leftInPlace = try reader.read(UInt32.self) }
     if head.format >= 3 { outOfBounds = try reader.read(UInt32.self) }
+    isStaged = operations.contains(where: \.needsStages)
+    if head.format >= 4 {
+      stage = try SagaStage(from: &reader, steps: operations.count)
+      isRestored = try reader.readBool()
+      isSuspect = try reader.readBool()
+      starter = try reader.readShort(limit: Limits.metadataBytes, what: "user name")
+      for _ in operations { reversals.append(LogIndex(try reader.read(UInt64.self))) }
+    }
     try reader.finish()
     guard reached <= operations.count else {
       throw .invalid("saga record: the count of started steps exceeds the number of steps")
@@ -108,7 +138,7 @@ extension SagaRecord {
       throw .invalid("saga record: a step that has not started is kept")
     }
     guard head.hasEnded == (outcome != nil), head.saga.first == age.first.index,
-      format <= head.format
+      format <= head.format, isStaged || head.format < 4 && !needsStages
     else {
       throw .invalid("saga record: the header is inconsistent with the body")
     }
@@ -136,7 +166,7 @@ package struct EndedSaga: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(WireError) {
       format = try reader.read(UInt8.self)
-      guard (1...3).contains(format) else {
+      guard (1...4).contains(format) else {
         throw .unknownValue(what: "saga record format version", value: UInt64(format))
       }
       let outcome: UInt8 = try reader.read()

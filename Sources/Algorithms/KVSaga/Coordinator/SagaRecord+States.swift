@@ -49,18 +49,25 @@ extension SagaRecord {
   }
 
   package struct Ending: Hashable, Sendable {
-    /// The saga's outcome; `nil` if the saga restarts instead of ending.
+    /// The saga's outcome; `nil` if the saga restarts or continues with `next`.
     package var outcome: Outcome?
     /// The keys whose release has not been acknowledged yet. Each is identified by the index of the
     /// first step that uses it.
     package internal(set) var keys: [Int]
+    package internal(set) var next: SagaStage?
+
+    /// Whether the saga does not restart, and therefore gives up its reservations too.
+    package var isFinal: Bool { outcome != nil || next != nil }
+    /// Whether the stage was compensated, and runs again after a pause.
+    package var pauses: Bool { next?.pauses == true }
   }
 
   package enum State: Hashable, Sendable {
     case running(Running)
     case compensating(Compensating)
     case ending(Ending)
-    /// A step after the pivot was rejected.
+    case waiting(SagaWait)
+    /// A step after the pivot, or the compensation of a step in an earlier stage, was rejected.
     case stuck(Running, CommandResult)
     case ended(Outcome)
   }
@@ -84,13 +91,61 @@ extension SagaRecord {
   /// Whether the saga has ended after all its compensations were executed, whatever they achieved.
   package var isRolledBack: Bool {
     outcome == .compensated
-      || outcome == .resolved && !isIncomplete && !events.contains { $0.kind == .resolved }
+      || outcome == .resolved && !isIncomplete && !isSuspect
+        && !events.contains { $0.kind == .resolved }
   }
 
   /// Whether a restart before `ClusterVersion.sixth` may have repeated a step or run a custom
   /// compensation.
   package var hasInexactRestart: Bool {
     isIncomplete && !events.contains { $0.kind == .skipped }
+  }
+
+  package var wait: SagaWait? { if case .waiting(let wait) = state { wait } else { nil } }
+
+  /// Whether the saga waits, and its record is not in memory.
+  package var isParked: Bool { if case .waiting(let wait) = state { !wait.isDue } else { false } }
+
+  /// The queue of a waiting saga.
+  package var queue: SagaQueue? {
+    wait.map { operations[$0.step].queue(isUndo: stage.isUnwinding) }
+  }
+
+  /// Whether the saga is unfinished, and will not complete.
+  package var isRollingBack: Bool {
+    switch state {
+    case .compensating(let undoing): stage.isUnwinding || !undoing.restarts
+    case .ending(let ending): (ending.next ?? stage).isUnwinding || ending.outcome == .compensated
+    case .running, .waiting, .stuck: stage.isUnwinding
+    case .ended: false
+    }
+  }
+
+  /// Whether the saga may still execute the step.
+  func mayReach(_ step: Int) -> Bool {
+    if case .ending(let ending) = state, ending.outcome != nil { return false }
+    return outcome == nil && !isRollingBack && step >= stage.start
+  }
+
+  /// The role of the step's message for the coordinator. A compensation must succeed.
+  package func role(of step: Int) -> SagaOperation.Role {
+    stage.isUnwinding ? .retriable : operations[step].role
+  }
+
+  /// Whether the current stage is a free write, or else compensates a task.
+  var isFreeWrite: Bool { stage.isUnwinding || operations[stage.start].isFree }
+
+  /// The step whose conflict has caused the current run, and whether its key is reserved for it.
+  package var conflict: (step: Int, isNext: Bool)? {
+    guard runs > 1 else { return nil }
+    if stage.isUnwinding { return (stage.start, stage.isNext) }
+    return if case .died(let step, let isNext) = cause { (step, isNext) } else { nil }
+  }
+
+  /// The result of a task or a signal that has completed.
+  package func result(of step: Int) -> StepResult? {
+    guard case .reported(let encoded)? = results[step] else { return nil }
+    return try? StepResult(decoding: encoded)
   }
 
   /// Returns whether the current run only takes the step's write intent.

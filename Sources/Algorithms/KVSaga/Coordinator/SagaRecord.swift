@@ -14,6 +14,9 @@ package import KVCommand
 /// A step that fails after the pivot is not compensated, but leaves the saga stuck. In the *ending*
 /// state, the saga's write intents are removed. Clients learn the outcome only afterwards, when
 /// every reader already sees it.
+///
+/// A saga with tasks, signals or free writes passes through these states once for each `SagaStage`,
+/// and is *waiting* instead of running in the stage of a task or a signal.
 package struct SagaRecord: Hashable, Sendable {
   package let id: SagaID
   /// The name of the saga's definition, for display.
@@ -23,6 +26,7 @@ package struct SagaRecord: Hashable, Sendable {
   package internal(set) var operations: [SagaOperation]
   package let age: SagaAge
   package internal(set) var run: SagaRun
+  /// The number of runs of the current stage.
   package internal(set) var runs = 1
   package internal(set) var state = State.running(Running())
   /// The result of each step that the current run has executed or kept.
@@ -50,6 +54,17 @@ package struct SagaRecord: Hashable, Sendable {
   /// Whether the rules of `ClusterVersion.sixth` apply. Between entries, only a saga that
   /// `hasRestarted` has this flag, which tells it from one that restarted under the old rules.
   var isExact = false
+  /// Whether any step `needsStages`. Only then are the remaining properties in the stored record.
+  package internal(set) var isStaged: Bool = false
+  package internal(set) var stage = SagaStage()
+  /// The user who started the saga, or empty.
+  package var starter = Bytes()
+  /// Whether the saga comes from a backup, so that any of its tasks may have been claimed since.
+  var isRestored: Bool = false
+  /// Whether a recovery may have lost a step or may repeat one, so the saga ends as `resolved`.
+  package var isSuspect: Bool = false
+  /// For each step, the version of the free write that has compensated it, or zero.
+  package internal(set) var reversals: [LogIndex] = []
 
   package init(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation], run: SagaRun,
@@ -63,10 +78,18 @@ package struct SagaRecord: Hashable, Sendable {
     self.run = run
     age = SagaAge(milliseconds: milliseconds, first: run)
     results = Array(repeating: nil, count: operations.count)
+    isStaged = operations.contains(where: \.needsStages)
+    isExact = isStaged
+    if isStaged { reversals = Array(repeating: .zero, count: operations.count) }
   }
 
   /// Approximate memory used by the steps' keys and values, in bytes.
-  var bytes: Int { operations.reduce(0) { $0 + $1.bytes } }
+  var bytes: Int {
+    operations.indices.reduce(0) {
+      guard case .reported(let result)? = results[$1] else { return $0 + operations[$1].bytes }
+      return $0 + operations[$1].bytes + result.count
+    }
+  }
 
   package var outcome: Outcome? { if case .ended(let outcome) = state { outcome } else { nil } }
 
@@ -75,16 +98,16 @@ package struct SagaRecord: Hashable, Sendable {
     switch state {
     case .stuck: true
     case .compensating(let undoing): compensations(undoing).isEmpty
-    case .running, .ending, .ended: false
+    case .running, .waiting, .ending, .ended: false
     }
   }
 
   /// Whether the saga is compensating or releasing its keys in order to run again.
-  var isRestarting: Bool {
+  package var isRestarting: Bool {
     switch state {
     case .compensating(let undoing): undoing.restarts
-    case .ending(let ending): ending.outcome == nil
-    case .running, .stuck, .ended: false
+    case .ending(let ending): !ending.isFinal
+    case .running, .waiting, .stuck, .ended: false
     }
   }
 
@@ -109,11 +132,11 @@ package struct SagaRecord: Hashable, Sendable {
     case .compensating(let undoing):
       state = .compensating(Compensating(steps: undoing.steps, restarts: false))
     case .ending where isRestarting: end(.resolved)
-    case .running, .stuck, .ending, .ended: break
+    case .running, .waiting, .stuck, .ending, .ended: break
     }
   }
 
-  private mutating func note(_ kind: SagaEvent.Kind, _ step: Int) {
+  mutating func note(_ kind: SagaEvent.Kind, _ step: Int) {
     events.append(SagaEvent(kind, step: step))
   }
 
@@ -142,21 +165,29 @@ package struct SagaRecord: Hashable, Sendable {
     case .refused(let result):
       if attempt == running.attempt { refused(running, result) }
     case .died(let isNext):
-      guard attempt == running.attempt, operations[number].role != .retriable else { return }
+      guard attempt == running.attempt, operations[number].role != .retriable || isFreeWrite else {
+        return
+      }
       note(.died, number)
-      cause = running.isAborted ? .aborted(step: number) : .died(step: number, isNext: isNext)
+      if stage.isUnwinding {
+        stage.isNext = isNext
+      } else {
+        cause = running.isAborted ? .aborted(step: number) : .died(step: number, isNext: isNext)
+      }
       compensate(mayHaveRun: false, restarts: !running.isAborted)
     }
   }
 
   private mutating func refused(_ running: Running, _ result: CommandResult) {
     let operation = operations[running.step]
-    if !running.isCancelling, running.attempt < UInt32(operation.retries) {
+    if stage.isUnwinding, reversalEvent(result) != nil {
+      advance(result)
+    } else if !running.isCancelling, !stage.isUnwinding, running.attempt < operation.retries {
       note(.retried, running.step)
       var next = running
       next.attempt += 1
       state = .running(next)
-    } else if operation.role == .retriable {
+    } else if role(of: running.step) == .retriable {
       guard !running.isCancelling else { return }
       note(.stuck, running.step)
       state = .stuck(running, result)
@@ -172,7 +203,7 @@ package struct SagaRecord: Hashable, Sendable {
     guard case .running(var running) = state, number == running.step, attempt == running.attempt,
       !running.isCancelling
     else { return }
-    switch operations[number].role {
+    switch role(of: number) {
     case .compensatable:
       note(.timedOut, number)
       cause = .timedOut(step: number)
@@ -193,7 +224,7 @@ package struct SagaRecord: Hashable, Sendable {
     }
     switch answer {
     case .applied(let result): advance(result)
-    case .never where operations[number].role == .pivot:
+    case .never where role(of: number) == .pivot:
       // An abort already recorded its event when it was requested.
       if !running.isAborted { note(.timedOut, number) }
       cause = running.isAborted ? .aborted(step: number) : .timedOut(step: number)
@@ -204,13 +235,18 @@ package struct SagaRecord: Hashable, Sendable {
   }
 
   /// Continues without the current step, as an operator requested.
-  private mutating func skipStep() {
+  mutating func skipStep() {
     isIncomplete = true
     advance(nil)
   }
 
-  private mutating func advance(_ result: CommandResult?) {
+  /// Continues after the current step. `result` is `nil` if the step was skipped.
+  mutating func advance(_ result: CommandResult?) {
     guard case .running(let running) = state else { return }
+    guard !stage.isUnwinding else {
+      if let result { noteReversal(result) }
+      return rollBack(below: running.step)
+    }
     if !kept.contains(running.step) {
       if result != nil { note(.done, running.step) }
       results[running.step] = result
@@ -218,16 +254,40 @@ package struct SagaRecord: Hashable, Sendable {
     reached = max(reached, running.step + 1)
     let next = running.step + 1
     if next == operations.count { return end(isIncomplete ? .resolved : .completed) }
-    state = .running(Running(step: next))
-    // The next step fails if its value cannot be computed from the results of earlier steps.
-    guard operations[next].resolved(results) == nil else { return }
-    if operations[next].role == .retriable {
-      note(.stuck, next)
-      state = .stuck(Running(step: next), .notAnInteger)
-    } else {
-      note(.refused, next)
-      cause = .refused(step: next, .notAnInteger)
-      compensate(mayHaveRun: false, restarts: false)
+    guard isStaged, operations[running.step].isOwnStage || operations[next].isOwnStage else {
+      return enter(next)
+    }
+    end(nil, next: SagaStage(start: next))
+    let fault: SagaFault = operations[next].isFree ? .freeWriteKeepsKeys : .waitKeepsKeys
+    if fault.isPlanted { state = .ending(Ending(keys: [], next: SagaStage(start: next))) }
+  }
+
+  /// Whether the step's value can be computed from the results of earlier steps.
+  func canExecute(_ step: Int) -> Bool {
+    guard let operation: SagaOperation = operations[step].resolved(results) else { return false }
+    return !stage.isUnwinding || operation.outside != nil || operation.reversal != nil
+  }
+
+  mutating func enter(_ step: Int) {
+    state = .running(Running(step: step))
+    guard canExecute(step) else {
+      let refusal: CommandResult = isStaged ? .sagaRefused(.unusableValue) : .notAnInteger
+      if role(of: step) == .retriable {
+        note(.stuck, step)
+        state = .stuck(Running(step: step), refusal)
+      } else {
+        note(.refused, step)
+        cause = .refused(step: step, refusal)
+        compensate(mayHaveRun: false, restarts: false)
+      }
+      return
+    }
+    guard isStaged, operations[step].outside != nil else { return }
+    switch operations[step].isSignal ? results[step] : nil {
+    case nil: state = .waiting(SagaWait(step: step))
+    case .declined(let reason)?:
+      OutsideRules.fail(SagaWait(step: step), with: .declined(reason), &self)
+    case let result?: advance(result)
     }
   }
 
@@ -255,13 +315,15 @@ package struct SagaRecord: Hashable, Sendable {
 
   /// Starts compensating. `mayHaveRun` means that the current step's outcome is unknown, so that
   /// step is compensated too.
-  private mutating func compensate(mayHaveRun: Bool, restarts: Bool) {
+  mutating func compensate(mayHaveRun: Bool, restarts: Bool) {
     guard case .running(let running) = state else { return }
     reached = max(reached, running.step + 1)
     let last = mayHaveRun ? running.step : running.step - 1
-    let steps = operations.indices.map { $0 <= last ? CompensationStatus.waiting : .unnecessary }
+    let steps: [CompensationStatus] = operations.indices.map {
+      $0 >= stage.start && $0 <= last ? .waiting : .unnecessary
+    }
     // The last run is a rollback, which uses the custom compensations.
-    let isLast = isExact && (isIncomplete || runs >= SagaLimits.attempts)
+    let isLast = isExact && !isFreeWrite && (isIncomplete || hasRunTooOften)
     state = .compensating(Compensating(steps: steps, restarts: restarts && !isLast))
     finishCompensation()
   }
@@ -303,14 +365,46 @@ package struct SagaRecord: Hashable, Sendable {
 
   private mutating func finishCompensation() {
     guard case .compensating(let undoing) = state, undoing.isDone else { return }
-    if isIncomplete { return end(.resolved) }
-    end(undoing.restarts && canRunAgain ? nil : .compensated)
+    guard undoing.restarts, isFreeWrite || canRunAgain else { return rollBack(below: stage.start) }
+    guard runs >= SagaLimits.attempts else { return end(nil) }
+    var again: SagaStage = stage
+    again.pauses = true
+    end(nil, next: again)
+  }
+
+  /// A later stage never gives up, because a conflict would then compensate a task.
+  private var hasRunTooOften: Bool {
+    runs >= SagaLimits.attempts && (stage.start == 0 || SagaFault.laterStageGivesUp.isPlanted)
   }
 
   private var canRunAgain: Bool {
-    runs < SagaLimits.attempts
-      && (!keptByNextRun.usesRecomputedResult(of: operations)
+    !isIncomplete && !hasRunTooOften
+      && (!keptByNextRun.usesRecomputedResult(of: operations, from: stage.start)
         || SagaFault.staleResultKept.isPlanted)
+  }
+
+  /// Ends the current stage, and compensates the steps before `limit`, one at a time in reverse.
+  /// The steps of the current stage must be compensated already, or else be below `limit`.
+  mutating func rollBack(below limit: Int) {
+    let next: Int? = (0..<limit).last {
+      operations[$0].outside?.undoQueue != nil || operations[$0].writes && !isLeftInPlace($0)
+    }
+    guard let next else { return end(isIncomplete ? .resolved : .compensated) }
+    end(nil, next: SagaStage(start: next, isUnwinding: true))
+  }
+
+  private func reversalEvent(_ result: CommandResult) -> SagaEvent.Kind? {
+    guard operations[stage.start].outside == nil else { return .undone }
+    return operations[stage.start].resolved(results)?
+      .event(forReversal: result, of: results[stage.start])
+  }
+
+  private mutating func noteReversal(_ result: CommandResult) {
+    let kind: SagaEvent.Kind = reversalEvent(result) ?? .undone
+    note(kind, stage.start)
+    if kind == .leftInPlace { leftInPlace |= 1 << stage.start }
+    if kind == .outOfBounds { outOfBounds |= 1 << stage.start }
+    if case .effective(let version) = result.conclusion { reversals[stage.start] = version }
   }
 
   private var keptByNextRun: KeptSteps {
@@ -320,20 +414,32 @@ package struct SagaRecord: Hashable, Sendable {
 
   // MARK: Ending
 
-  private mutating func end(_ outcome: Outcome?) {
-    // Release each key that the saga may have touched, including keys from before a restart. List
-    // each key only once. Skip ap keyspaces, because ap replicas keep no saga state.
-    let keys = operations.indices.prefix(reached).filter { at in
-      !operations[at].isAP
-        && !operations[..<at].contains { $0.isSameKey(as: operations[at]) }
+  /// Releases the keys of the current stage. The saga then ends with `outcome`, continues with the
+  /// stage `next`, or else restarts the current one.
+  mutating func end(_ outcome: Outcome?, next: SagaStage? = nil) {
+    var ending = Ending(outcome: outcome, keys: [], next: next)
+    let steps: Range<Int> = stage.start..<max(stage.start, reached)
+    if isStaged, isFreeWrite {
+      // A free write has no write intent, and only a conflict leaves a reservation.
+      if runs > 1, ending.isFinal { ending.keys = [stage.start] }
+    } else {
+      // Release each key that the saga may have touched, including keys from before a restart. List
+      // each key only once. Skip ap keyspaces, because ap replicas keep no saga state.
+      ending.keys = steps.filter { at in
+        !operations[at].isAP && operations[at].outside == nil
+          && !operations[stage.start..<at].contains { $0.isSameKey(as: operations[at]) }
+      }
     }
-    state = .ending(Ending(outcome: outcome, keys: keys))
+    state = .ending(ending)
   }
+
+  /// Begins the current stage with a new run, at the start of the saga or after a pause.
+  mutating func resume() { state = .ending(Ending(keys: [], next: stage)) }
 
   /// Makes an ending saga release all its keys again. A repeated release has no effect on a
   /// participant that has applied the first one.
   package mutating func repeatReleases() {
-    if case .ending(let ending) = state { end(ending.outcome) }
+    if case .ending(let ending) = state { end(ending.outcome, next: ending.next) }
   }
 
   /// Records that the participant has released the key of step `number`. Once all keys are
@@ -342,15 +448,15 @@ package struct SagaRecord: Hashable, Sendable {
   /// A saga that is aborted while preparing to restart must release its keys again, with `isFinal`
   /// set. Late acknowledgements of the first release are then ignored.
   package mutating func handleEndResponse(_ number: Int, isFinal: Bool) {
-    guard case .ending(var ending) = state, isFinal == (ending.outcome != nil) else { return }
+    guard case .ending(var ending) = state, isFinal == ending.isFinal else { return }
     ending.keys.removeAll { $0 == number }
     state = .ending(ending)
   }
 
   /// Finishes applying a log entry with timestamp `milliseconds`. If all keys have been released,
-  /// either ends the saga or restarts it as the attempt `next`.
-  mutating func finish(next: SagaRun, at milliseconds: UInt64) {
-    if case .ending(let ending) = state, ending.keys.isEmpty {
+  /// either ends the saga or continues it with the run `next`.
+  mutating func finish(next: SagaRun, at milliseconds: UInt64, elapsed: UInt64) {
+    while case .ending(let ending) = state, ending.keys.isEmpty {
       if let outcome = ending.outcome {
         state = .ended(isExact && needsOperator(outcome) ? .resolved : outcome)
         endedMilliseconds = milliseconds
@@ -361,123 +467,62 @@ package struct SagaRecord: Hashable, Sendable {
         operations = operations.map(\.withoutValues)
       } else {
         run = next
-        runs += 1
-        // A saga may restart often, so discard all earlier events except the last conflict.
-        events = events.filter { $0.kind == .died }.suffix(1)
-        note(.restarted, 0)
-        kept = keptByNextRun
-        for at in results.indices where !kept.contains(at) { results[at] = nil }
-        state = .running(Running())
+        if let following: SagaStage = ending.next { begin(following) } else { restart() }
       }
     }
-    if outcome != nil || !hasRestarted { isExact = false }
+    if case .waiting(var wait) = state, wait.isNew {
+      let now = SagaTime(wallMilliseconds: milliseconds, elapsedMilliseconds: elapsed)
+      wait.open(timeout: timeout(ofWaitAt: wait.step), at: now)
+      state = .waiting(wait)
+    }
+    if outcome != nil || !hasRestarted && !isStaged { isExact = false }
     for at in events.indices.reversed() {
       guard events[at].milliseconds == 0 else { break }
       events[at].milliseconds = milliseconds
     }
   }
 
+  /// Returns `nil` if the wait never times out.
+  package func timeout(ofWaitAt step: Int) -> UInt64? {
+    guard operations[step].outside != nil else { return SagaLimits.pauseMilliseconds }
+    return role(of: step) == .retriable ? nil : UInt64(operations[step].timeoutMilliseconds)
+  }
+
+  private mutating func begin(_ next: SagaStage) {
+    runs = 1
+    guard !next.pauses else {
+      forgetRun()
+      state = .waiting(SagaWait(step: stage.start))
+      return
+    }
+    stage = SagaStage(start: next.start, isUnwinding: next.isUnwinding)
+    if !stage.isUnwinding { cause = nil }
+    enter(stage.start)
+  }
+
+  private mutating func restart() {
+    if SagaFault.conflictRestartsAllStages.isPlanted, !stage.isUnwinding { stage.start = 0 }
+    runs += 1
+    forgetRun()
+    note(.restarted, stage.start)
+    enter(stage.start)
+  }
+
+  /// A stage may restart often, so this discards its results and events, except the last conflict.
+  private mutating func forgetRun() {
+    let earlier: [SagaEvent] = events.filter {
+      $0.kind != .died && $0.kind != .restarted && (stage.isUnwinding || $0.step < stage.start)
+    }
+    events = earlier + events.filter { $0.kind == .died }.suffix(1)
+    guard !stage.isUnwinding else { return }
+    kept = keptByNextRun
+    for at in operations.stage(from: stage.start) where !kept.contains(at) { results[at] = nil }
+  }
+
   /// Returns whether the saga's effects differ from what `outcome` promises.
   private func needsOperator(_ outcome: Outcome) -> Bool {
     let hasLeft = leftInPlace != 0 && !SagaFault.leftStepHidden.isPlanted
     let hasBroken = outOfBounds != 0 && !SagaFault.brokenBoundHidden.isPlanted
-    return isIncomplete || outcome == .compensated && (hasLeft || hasBroken)
-  }
-
-  // MARK: Operator commands
-
-  package enum OperatorCommand: UInt8, Sendable {
-    /// Retry the rejected step or compensation.
-    case retry = 1
-    /// Continue without the step, or keep an effect that cannot be compensated.
-    case skip = 2
-    /// End the saga in its current state.
-    case resolve = 3
-    /// Compensate the steps executed so far.
-    case abort = 4
-  }
-
-  /// Returns the reason that the command cannot be executed, or `nil` if it can.
-  package func refusal(of command: OperatorCommand) -> SagaRefusal? {
-    guard command == .abort else { return isStuck ? nil : .notStuck }
-    return isStuck ? .stuck : canBeAborted ? nil : .decided
-  }
-
-  package mutating func execute(_ command: OperatorCommand) {
-    guard refusal(of: command) == nil else { return }
-    switch (command, state) {
-    case (.abort, _): abort()
-    case (.resolve, _):
-      note(.resolved, stuckStep)
-      end(.resolved)
-    case (_, .stuck(let running, _)): unstick(command, running)
-    case (_, .compensating(var undoing)):
-      // The events for skipped compensations are recorded when their participants respond.
-      if command == .retry { note(.retryRequested, stuckStep) }
-      for at in undoing.steps.indices {
-        guard case .stuck = undoing.steps[at] else { continue }
-        undoing.steps[at] = command == .skip ? .closing : .waiting
-      }
-      state = .compensating(undoing)
-    case (_, .running), (_, .ending), (_, .ended): break
-    }
-  }
-
-  private var stuckStep: Int {
-    switch state {
-    case .stuck(let running, _): running.step
-    case .compensating(let undoing):
-      undoing.steps.lastIndex { if case .stuck = $0 { true } else { false } } ?? 0
-    case .running, .ending, .ended: 0
-    }
-  }
-
-  private mutating func unstick(_ command: OperatorCommand, _ stuck: Running) {
-    var running = stuck
-    if command == .skip {
-      note(.skipped, running.step)
-      running.isCancelling = true
-      state = .running(running)
-      // A write to an ap keyspace cannot be cancelled, so skip the step without waiting.
-      if operations[running.step].isAP { skipStep() }
-      return
-    }
-    // Stay stuck if the step's value still cannot be computed from earlier results.
-    guard operations[running.step].resolved(results) != nil else { return }
-    note(.retryRequested, running.step)
-    running.attempt += 1
-    running.version = nil
-    state = .running(running)
-  }
-
-  /// False once the saga's outcome has been decided.
-  private var canBeAborted: Bool {
-    guard case .running(let running) = state else { return isRestarting }
-    return operations[running.step].role != .retriable && !running.isAborted
-  }
-
-  private mutating func abort() {
-    switch state {
-    case .running(var running):
-      note(.aborted, running.step)
-      if operations[running.step].role == .pivot {
-        running.isCancelling = true
-        running.isAborted = true
-        state = .running(running)
-      } else {
-        cause = .aborted(step: running.step)
-        compensate(mayHaveRun: !SagaFault.abortForgetsLastStep.isPlanted, restarts: false)
-      }
-    case .compensating(var undoing):
-      note(.aborted, cause?.step ?? 0)
-      cause = .aborted(step: cause?.step ?? 0)
-      undoing.restarts = false
-      state = .compensating(undoing)
-    case .ending:
-      note(.aborted, cause?.step ?? 0)
-      cause = .aborted(step: cause?.step ?? 0)
-      end(.compensated)
-    case .stuck, .ended: break
-    }
+    return isIncomplete || isSuspect || outcome == .compensated && (hasLeft || hasBroken)
   }
 }

@@ -31,7 +31,7 @@ package struct LocatedJSON {
     var lines = LineCounter()
     do throws(JSONError) {
       self = try Self.read(&cursor, &lines)
-      try cursor.finish("the end of the definition")
+      try cursor.finish("the end of the text")
     } catch {
       let line = lines.line(of: min(error.offset ?? 0, bytes.count), in: bytes)
       throw SagaProblem(line: line, path: "", text: "invalid JSON: \(error.text)")
@@ -112,6 +112,11 @@ package struct LocatedJSON {
       let fields: [String] = members.map { JSON.quoted($0.name) + ":" + $0.value.compact }
       return "{" + fields.joined(separator: ",") + "}"
     }
+  }
+
+  /// Returns `bytes` as JSON text: as it is if it is valid JSON and `isJSON`, or else as a string.
+  static func text(of bytes: Bytes, isJSON: Bool) -> String {
+    (isJSON ? try? LocatedJSON(parsing: bytes.array).compact : nil) ?? JSON.quoted(bytes.string)
   }
 
   /// The type of the value, as named in error messages.

@@ -30,14 +30,14 @@ extension SagaDefinition {
       guard let found = keyspace(step.mutation.keyspace) else {
         throw planner.problem(at, "unknown keyspace '\(step.mutation.keyspace)'")
       }
-      if found.mode == .ap { try planner.check(at, in: found) }
+      let isAP: Bool = found.mode == .ap && step.outside == nil
+      if isAP { try planner.check(at, in: found) }
       var operation = try planner.operation(at, in: found.id)
-      operation.isAP = found.mode == .ap
+      operation.isAP = isAP
       operations.append(operation)
     }
-    var plan = SagaPlan(
-      createdMilliseconds: createdMilliseconds, title: name, steps: operations)
-    plan.noteReplacements()
+    let plan = SagaPlan(createdMilliseconds: createdMilliseconds, title: name, steps: operations)
+      .withStages
     if let (step, text) = plan.problem {
       throw planner.problem(step, "'\(steps[step].name)' \(text)")
     }
@@ -47,43 +47,37 @@ extension SagaDefinition {
   /// Checks the definition as far as that is possible without inputs and without a cluster, by
   /// assuming that each input is an integer. Throws if the saga cannot run.
   ///
-  /// - Returns: A warning if the saga can run only under some condition.
+  /// - Returns: A warning if kvctl cannot run the saga.
   package func validate() throws(SagaProblem) -> String? {
     for (at, step) in steps.enumerated() {
       let name: String = step.mutation.keyspace
       guard let rule: String = KeyspaceDescriptor.problem(withName: name) else { continue }
       throw SagaProblem(line: step.line, path: "steps[\(at)]", text: "'\(name)': \(rule)")
     }
-    let needCP: [String] = steps.indices.filter {
-      guard let pivot, $0 > pivot else { return true }
-      return !steps[$0].mutation.action.suitsAP
-    }.map { steps[$0].mutation.keyspace }
-    let ap: [String] = Set(steps.map(\.mutation.keyspace)).subtracting(needCP).sorted()
-    let different: (Int) -> Int64 = { 1_000_003 + Int64($0) }
-    guard let asCP: SagaProblem = problem(withAP: [], inputs: different) else {
-      return inputs.first { $0.contains("=") }
-        .map { "kvctl cannot pass the input '\($0)', because its name contains '='" }
-    }
-    guard let problem: SagaProblem = problem(withAP: ap, inputs: different) else {
-      let list: String = ap.map { "'\($0)'" }.joined(separator: " or ")
-      return "the saga runs only if \(list) is an ap keyspace. In a cp keyspace: \(asCP)"
-    }
-    guard self.problem(withAP: ap, inputs: { _ in 1 }) == nil else { throw problem }
-    return "the saga runs only with some inputs. With others: \(problem)"
+    if let problem: SagaProblem = problemWithSampleInputs() { throw problem }
+    return inputs.first { $0.contains("=") }
+      .map { "kvctl cannot pass the input '\($0)', because its name contains '='" }
   }
 
-  /// `sample` returns the value of the input at a position, before it is clamped to its bounds.
-  private func problem(withAP ap: [String], inputs sample: (Int) -> Int64) -> SagaProblem? {
+  /// Plans the saga with different inputs, as if only the keyspaces with siblings were ap.
+  private func problemWithSampleInputs() -> SagaProblem? {
     var samples: [String: String] = [:]
     for (at, name) in inputs.enumerated() {
       let bounds: ClosedRange<Int64> = inputBounds[name] ?? Int64.min...Int64.max
-      samples[name] = String(min(max(sample(at), bounds.lowerBound), bounds.upperBound))
+      samples[name] = String(min(max(1_000_003 + Int64(at), bounds.lowerBound), bounds.upperBound))
     }
     let names: [String] = steps.map(\.mutation.keyspace)
+    var sample: SagaDefinition = self
+    for at in steps.indices where steps[at].context != nil {
+      sample.steps[at].context = SagaTemplate(parts: [.text("AAAA")])
+    }
     do {
-      let plan: SagaPlan = try plan(inputs: samples, createdMilliseconds: 0) { name in
+      let plan: SagaPlan = try sample.plan(inputs: samples, createdMilliseconds: 0) { name in
         let id = KeyspaceID(UInt32(1 + (names.firstIndex(of: name) ?? 0)))
-        return KeyspaceDescriptor(id: id, name: name, mode: ap.contains(name) ? .ap : .cp)
+        let hasSiblings = steps.contains { $0.context != nil && $0.mutation.keyspace == name }
+        return KeyspaceDescriptor(
+          id: id, name: name, mode: hasSiblings ? .ap : .cp,
+          apSettings: APSettings(conflict: hasSiblings ? .siblings : .lastWriteWins))
       }
       _ = try SagaRequest(decoding: SagaRequest.start(plan).encoded)
       return nil
@@ -123,6 +117,7 @@ private struct SagaPlanner {
       let actions = [step.mutation.action] + (step.compensation.map { [$0] } ?? [])
       var templates = [step.mutation.key] + actions.flatMap(\.templates)
       if case .version(let version) = step.condition { templates.append(version) }
+      if let context: SagaTemplate = step.context { templates.append(context) }
       for template in templates {
         size += template.inputs.reduce(0) { $0 + (values[$1]?.utf8.count ?? 0) }
       }
@@ -143,11 +138,13 @@ private struct SagaPlanner {
         "'\(name)' is an ap keyspace, so the step cannot be compensated; move it after the step "
           + "with \"pivot\": true")
     }
-    guard keyspace.apSettings.conflict == .lastWriteWins else {
+    guard keyspace.keepsSiblings == (definition.steps[at].context != nil) else {
       throw problem(
         at,
-        "'\(name)' is an ap keyspace that keeps concurrent writes as siblings, which a saga "
-          + "step cannot overwrite; use a last-write-wins keyspace")
+        keyspace.keepsSiblings
+          ? "'\(name)' is an ap keyspace that keeps concurrent writes as siblings, so a step can "
+            + "only be a delete with the 'context' of a read"
+          : "'\(name)' keeps no siblings; remove 'context'")
     }
     guard definition.steps[at].mutation.action.suitsAP else {
       throw problem(at, "'\(name)' is an ap keyspace, which supports only put and delete steps")
@@ -156,6 +153,17 @@ private struct SagaPlanner {
 
   func operation(_ at: Int, in keyspace: KeyspaceID) throws(SagaProblem) -> SagaOperation {
     let step = definition.steps[at]
+    let pivot = definition.pivot ?? definition.steps.count
+    let role: SagaOperation.Role = at < pivot ? .compensatable : at == pivot ? .pivot : .retriable
+    if case .outside(var outside, let template) = step.mutation.action {
+      outside.hasJSONInput = template.isJSON
+      let (input, later) = try value(template, of: at)
+      var operation = SagaOperation(
+        outside, named: step.name, in: keyspace, input: input, role: role)
+      operation.value = later
+      if let time: Int64 = step.timeoutMilliseconds { operation.timeoutMilliseconds = UInt32(time) }
+      return operation
+    }
     // An empty input often comes from an unset variable, and would select another record.
     if let empty = step.mutation.key.inputs.first(where: { values[$0] == "" }) {
       throw problem(at, "input '\(empty)' is empty, but it is part of the key; give it a value")
@@ -165,11 +173,8 @@ private struct SagaPlanner {
       throw problem(at, "invalid key length \(key.count): must be 1 to \(Limits.keyBytes) bytes")
     }
     let (mutation, value) = try mutation(step.mutation.action, of: at)
-    let pivot = definition.pivot ?? definition.steps.count
-    var operation = SagaOperation(
-      keyspace, key, mutation,
-      role: at < pivot ? .compensatable : at == pivot ? .pivot : .retriable,
-      takesLock: step.takesLock)
+    var operation = SagaOperation(keyspace, key, mutation, role: role, takesLock: step.takesLock)
+    operation.context = try context(of: at)
     operation.name = step.name
     operation.value = value
     operation.condition = try condition(of: at)
@@ -191,6 +196,15 @@ private struct SagaPlanner {
       operation.compensation = .mutation(mutation)
     }
     return operation
+  }
+
+  private func context(of at: Int) throws(SagaProblem) -> Bytes? {
+    guard let template: SagaTemplate = definition.steps[at].context else { return nil }
+    let text: String = try constant(template, of: at, "the context").string
+    guard let bytes: [UInt8] = Encodings.bytes(base64: text),
+      (1...Int(UInt16.max)).contains(bytes.count)
+    else { throw problem(at, "invalid context: expected the base64 context of a read of the key") }
+    return Bytes(bytes)
   }
 
   private func condition(of at: Int) throws(SagaProblem) -> Condition {
@@ -217,7 +231,7 @@ private struct SagaPlanner {
       let (value, later) = try value(template, of: at)
       return (.put(value: value, condition: ifAbsent ? .ifAbsent : .always), later)
     case .delete: return (.delete(), nil)
-    case .check: return (.put(value: Bytes()), nil)
+    case .check, .outside: return (.put(value: Bytes()), nil)
     case .cas(let expected, let template):
       let (value, later) = try value(template, of: at)
       return (
@@ -256,21 +270,28 @@ private struct SagaPlanner {
     for part in template.parts {
       switch part {
       case .text(let own): text += own
-      case .input(let name) where template.isJSON:
-        text.unicodeScalars += JSON.quoted(values[name] ?? "").unicodeScalars.dropFirst().dropLast()
+      case .input(let name) where template.isJSON: text += SagaTemplate.escaped(values[name] ?? "")
       case .input(let name): text += values[name] ?? ""
       case .result(let step, let field):
         guard let number = definition.steps.firstIndex(where: { $0.name == step }),
-          let field = SagaValue.Field.allCases.first(where: { $0.name == field })
+          let piece: SagaValue.Piece = piece(field, of: number, isEscaped: template.isJSON)
         else { throw problem(at, "unknown step result '\(step).\(field)'") }
         if !text.isEmpty { pieces.append(.bytes(Bytes(text))) }
         text = ""
-        pieces.append(.answer(step: number, field))
+        pieces.append(piece)
       }
     }
     guard !pieces.isEmpty else { return (Bytes(text), nil) }
     if !text.isEmpty { pieces.append(.bytes(Bytes(text))) }
     return (Bytes(), SagaValue(pieces))
+  }
+
+  private func piece(_ field: String, of step: Int, isEscaped: Bool) -> SagaValue.Piece? {
+    guard let outside: OutsideStep = definition.steps[step].outside else {
+      return SagaValue.Field.allCases.first { $0.name == field }.map { .answer(step: step, $0) }
+    }
+    guard outside.results.contains(field) else { return nil }
+    return .field(step: step, name: Bytes(field), isEscaped: isEscaped)
   }
 }
 
@@ -278,13 +299,14 @@ extension SagaDefinition.Action {
   fileprivate var suitsAP: Bool {
     switch self {
     case .put, .delete: true
-    case .cas, .add, .append, .check: false
+    case .cas, .add, .append, .check, .outside: false
     }
   }
 
   fileprivate var templates: [SagaTemplate] {
     switch self {
-    case .put(let value, _), .append(let value), .add(let value, _, _): [value]
+    case .put(let value, _), .append(let value), .add(let value, _, _), .outside(_, let value):
+      [value]
     case .cas(let expected, let value): [expected, value]
     case .delete, .check: []
     }

@@ -53,7 +53,7 @@ extension SagaDefinition {
   }
 
   private static let actions = ["put", "delete", "cas", "add", "append"]
-  private static let stepActions = actions + ["check"]
+  private static let stepActions = actions + ["check", "task", "signal"]
 
   private static func step(
     _ json: LocatedJSON, _ path: String, _ before: [Step], _ inputs: [String], in keyspace: String?
@@ -73,13 +73,19 @@ extension SagaDefinition {
     var own = try fields.object(action, "the \(action) action")
     let ownKeyspace: String =
       if let keyspace, !own.offers("keyspace") { keyspace } else { try own.text("keyspace") }
+    let isOutside: Bool = action == "task" || action == "signal"
     let mutation = Mutation(
       keyspace: ownKeyspace,
-      key: try reading.template(&own, "key"),
+      key: isOutside ? SagaTemplate(parts: []) : try reading.template(&own, "key"),
       action: try reading.action(action, &own))
     var step = Step(name: name, mutation: mutation, line: json.line)
-    step.condition = try reading.condition(of: action, &own)
-    step.timeToLiveMilliseconds = try own.timeToLive()
+    if !isOutside {
+      step.condition = try reading.condition(of: action, &own)
+      step.timeToLiveMilliseconds = try own.timeToLive()
+    }
+    if action == "delete", own.offers("context") {
+      step.context = try reading.template(&own, "context")
+    }
     try own.finish()
     step.isPivot = try fields.flag("pivot")
     step.takesLock = try fields.flag("lock")
@@ -93,7 +99,9 @@ extension SagaDefinition {
       step.retryMilliseconds = try retry.integer("pause_ms")
       try retry.finish()
     }
-    if fields.has("compensate") {
+    if action == "task" {
+      try readCompensation(ofTask: &step, &fields, isAfterPivot: before.contains(where: \.isPivot))
+    } else if fields.has("compensate") {
       var inverse = try fields.object("compensate", "the compensation")
       guard let action = actions.first(where: { inverse.has($0) }) else {
         throw fields.problem("compensate", "expected one of \(actions.joined(separator: ", "))")
@@ -109,6 +117,26 @@ extension SagaDefinition {
     try fields.finish()
     if let rule = reading.brokenRule(step) { throw fields.problem("", rule) }
     return step
+  }
+
+  /// A task's outcome can be unknown, so its author must state how it is compensated.
+  private static func readCompensation(
+    ofTask step: inout Step, _ fields: inout SagaFields, isAfterPivot: Bool
+  ) throws(SagaProblem) {
+    let forms = #"{"task": {"queue": "NAME"}}, or "none" if the task has no effect"#
+    guard fields.has("compensate") else {
+      if isAfterPivot { return }
+      throw fields.problem("", "a task up to and including the pivot needs 'compensate': \(forms)")
+    }
+    if fields.takeWord("compensate", "none") { return }
+    guard var inverse: SagaFields = try? fields.object("compensate", "the compensation"),
+      inverse.has("task"), case .outside(var task, let input) = step.mutation.action
+    else { throw fields.problem("compensate", "expected \(forms)") }
+    var body: SagaFields = try inverse.object("task", "the compensating task")
+    task.undoQueue = try body.text("queue")
+    try body.finish()
+    try inverse.finish()
+    step.mutation.action = .outside(task, input: input)
   }
 }
 
@@ -128,7 +156,7 @@ struct SagaStepParser {
   func template(
     _ fields: inout SagaFields, _ name: String
   ) throws(SagaProblem) -> SagaTemplate {
-    let isValue: Bool = name == "value" || name == "expected"
+    let isValue: Bool = name == "value" || name == "expected" || name == "input"
     let (text, isJSON) = isValue ? try fields.value(name) : (try fields.textOrNumber(name), false)
     guard var template = SagaTemplate(text) else {
       throw fields.problem(name, "unterminated reference: '${' has no closing '}'")
@@ -150,7 +178,7 @@ struct SagaStepParser {
             "no earlier step is named '\(step)'"
               + SagaProblem.suggestion(for: step, among: before.map(\.name)))
         }
-        let results = found.mutation.action.results.map(\.name)
+        let results = found.mutation.action.results
         guard !results.contains(field) else { continue }
         throw fields.problem(
           name,
@@ -169,6 +197,13 @@ struct SagaStepParser {
       return .put(value: try template(&fields, "value"), ifAbsent: try fields.flag("if_absent"))
     case "delete": return .delete
     case "check": return .check
+    case "signal":
+      let signal = OutsideStep(queue: nil, results: try fields.texts("results"))
+      return .outside(signal, input: SagaTemplate(parts: []))
+    case "task":
+      let task = OutsideStep(queue: try fields.text("queue"), results: try fields.texts("results"))
+      let input = fields.offers("input") ? try template(&fields, "input") : SagaTemplate(parts: [])
+      return .outside(task, input: input)
     case "cas":
       return .cas(
         expected: try template(&fields, "expected"), value: try template(&fields, "value"))
@@ -207,7 +242,7 @@ struct SagaStepParser {
     case .check where step.condition == nil:
       "the check has no condition; add one of if_absent, if_present, if_version"
     case .check where step.compensation != nil: "a check changes nothing; remove 'compensate'"
-    case .check, .delete, .add, .append:
+    case .check, .delete, .add, .append, .outside:
       step.timeToLiveMilliseconds == nil ? nil : "only 'put' and 'cas' accept 'ttl_ms' or 'ttl'"
     }
   }
@@ -218,8 +253,10 @@ struct SagaStepParser {
     {
       return "time to live of \(time) ms is out of range: must be between 1 ms and 100 years"
     }
-    if let timeout = step.timeoutMilliseconds, !(10...86_400_000).contains(timeout) {
-      return "timeout of \(timeout) ms is out of range: must be between 10 ms and one day"
+    let range = step.outside == nil ? 10...86_400_000 : SagaLimits.waitMilliseconds
+    if let timeout = step.timeoutMilliseconds, !range.contains(timeout) {
+      return "timeout of \(timeout) ms is out of range: must be between 10 ms and "
+        + (step.outside == nil ? "one day" : "30 days")
     }
     if !(0...100).contains(step.retries) {
       return "retry count \(step.retries) is out of range: must be between 0 and 100"
@@ -230,10 +267,29 @@ struct SagaStepParser {
     return nil
   }
 
+  private func brokenRule(of outside: OutsideStep, in step: SagaDefinition.Step) -> String? {
+    if let problem: String = outside.problem { return "'\(step.name)' \(problem)" }
+    if step.takesLock || step.condition != nil {
+      return "a task or a signal has no key, so it cannot have a lock or a condition"
+    }
+    if step.retries > 0 {
+      return "a task or a signal cannot have 'retry'; a worker asks for another attempt itself"
+    }
+    if step.compensation != nil { return "a task or a signal cannot be compensated by a write" }
+    guard let pivot = before.first(where: \.isPivot) else { return nil }
+    if outside.undoQueue != nil {
+      return "a step after the pivot '\(pivot.name)' is never compensated; remove 'compensate'"
+    }
+    return step.timeoutMilliseconds.map { _ in
+      "a step after the pivot '\(pivot.name)' never times out; remove 'timeout_ms'"
+    }
+  }
+
   /// Returns an error message if the step is invalid at its position, and otherwise `nil`.
   /// `SagaDefinition.plan` checks further rules.
   func brokenRule(_ step: SagaDefinition.Step) -> String? {
     if let problem = brokenRange(step) ?? brokenCondition(step) { return problem }
+    if let problem = step.outside.flatMap({ brokenRule(of: $0, in: step) }) { return problem }
     if step.mutation.key.hasResults { return "the key cannot depend on a step's result" }
     if case .add(let delta, _, _) = step.mutation.action, delta.isPlain,
       DecimalText.parse(Bytes(delta.plainText)) == nil
@@ -253,7 +309,7 @@ struct SagaStepParser {
     guard let pivot else {
       if case .delete = step.mutation.action, !step.takesLock {
         return "a delete before the pivot needs a lock, so that the record can be restored; add "
-          + "\"lock\": true"
+          + "\"lock\": true, or move it after the pivot if a task or a signal follows it"
       }
       return nil
     }
@@ -265,7 +321,7 @@ struct SagaStepParser {
     case .cas, .put(_, ifAbsent: true):
       return "a step after the pivot '\(pivot.name)' cannot use 'cas' or 'if_absent': the "
         + "condition could fail, and steps after the pivot must succeed"
-    case .put, .delete, .add, .append, .check:
+    case .put, .delete, .add, .append, .check, .outside:
       guard step.condition != nil else { return nil }
       return "a step after the pivot '\(pivot.name)' must succeed, so it cannot have a condition"
     }

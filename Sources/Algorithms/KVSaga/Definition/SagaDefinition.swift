@@ -13,8 +13,8 @@
 ///
 /// Steps are executed in order. If a step is rejected, the earlier steps are compensated. A step
 /// with `"pivot": true` is the point of no return: later steps are resent until they get a result,
-/// and one that keeps being rejected needs an operator. They may only change keys on which an
-/// earlier step holds a write intent, or `put` and `delete` in a last-write-wins ap keyspace.
+/// and one that keeps being rejected needs an operator. A step can also be a task for an outside
+/// worker, or wait for a signal.
 package struct SagaDefinition: Hashable, Sendable {
   package enum Action: Hashable, Sendable {
     case put(value: SagaTemplate, ifAbsent: Bool)
@@ -24,15 +24,20 @@ package struct SagaDefinition: Hashable, Sendable {
     case append(SagaTemplate)
     /// Changes nothing, so the step only evaluates its condition.
     case check
+    /// A task with its input, or a signal. The step's key is ignored.
+    case outside(OutsideStep, input: SagaTemplate)
 
     /// The result fields of this action that later steps can refer to.
-    var results: [SagaValue.Field] {
+    var results: [String] {
+      let fields: [SagaValue.Field]
       switch self {
-      case .put, .cas, .check: [.version]
-      case .delete: [.existed, .version]
-      case .add: [.sum, .version]
-      case .append: [.length, .version]
+      case .put, .cas, .check: fields = [.version]
+      case .delete: fields = [.existed, .version]
+      case .add: fields = [.sum, .version]
+      case .append: fields = [.length, .version]
+      case .outside(let step, _): return step.results
       }
+      return fields.map(\.name)
     }
   }
 
@@ -59,6 +64,8 @@ package struct SagaDefinition: Hashable, Sendable {
     package var mutation: Mutation
     package var condition: Precondition?
     package var timeToLiveMilliseconds: Int64?
+    /// For a delete of siblings, the context of a read in base64.
+    package var context: SagaTemplate?
     package var isPivot = false
     package var takesLock = false
     /// A custom compensation on the same key, used instead of the action's inverse.
@@ -76,6 +83,10 @@ package struct SagaDefinition: Hashable, Sendable {
       self.name = name
       self.mutation = mutation
       self.line = line
+    }
+
+    var outside: OutsideStep? {
+      if case .outside(let step, _) = mutation.action { step } else { nil }
     }
   }
 

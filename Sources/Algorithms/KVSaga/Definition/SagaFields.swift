@@ -7,7 +7,7 @@ package struct SagaFields {
   /// misspelling of a missing field.
   private static let known = [
     "name", "inputs", "steps", "keyspace", "key", "value", "expected", "delta", "minimum",
-    "maximum", "times", "pause_ms",
+    "maximum", "times", "pause_ms", "queue", "input", "results",
   ]
 
   private let line: Int
@@ -138,6 +138,26 @@ package struct SagaFields {
       throw problem(name, "expected an array, found \(json.kind)")
     }
     return list
+  }
+
+  /// Reads an optional array of strings.
+  mutating func texts(_ name: String) throws(SagaProblem) -> [String] {
+    var texts: [String] = []
+    for json in offers(name) ? try list(name) : [] {
+      guard case .text(let text) = json.value else {
+        throw problem(name, "expected an array of strings, found \(json.kind) in it")
+      }
+      texts.append(text)
+    }
+    return texts
+  }
+
+  /// Consumes the field and returns true, but only if it is this string.
+  mutating func takeWord(_ name: String, _ word: String) -> Bool {
+    guard case .text(word)? = members.first(where: { $0.name == name })?.value.value else {
+      return false
+    }
+    return take(name) != nil
   }
 
   /// Reads the optional fields `minimum` and `maximum`.

@@ -13,13 +13,19 @@ internal import KVCommand
 /// - 32: the key is in an ap keyspace
 /// - 64: the condition, u8 `isCheck` and the u64 time to live in milliseconds follow
 /// - 128: the step is kept
+///
+/// The role has three more flags. 16 marks a free write. 32 announces an `OutsideStep`, and 64 a
+/// context (short string), which directly follow the role.
 extension SagaOperation {
   package func encode(into writer: inout ByteWriter) {
     writer.append(short: name)
     writer.append(keyspace.rawValue)
     writer.append(short: key)
     mutation.encodeWithKind(into: &writer)
-    writer.append(role.rawValue)
+    writer.append(
+      role.rawValue | (isFree ? 16 : 0) | (outside == nil ? 0 : 32) | (context == nil ? 0 : 64))
+    outside?.encode(into: &writer)
+    if let context { writer.append(short: context) }
     var flags: UInt8 = takesLock ? 1 : 0
     if isReplacedLater { flags |= 2 }
     if case .mutation = compensation { flags |= 4 }
@@ -48,12 +54,21 @@ extension SagaOperation {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     let key = try reader.readKey()
     let mutation = try KeyMutation(withKindFrom: &reader)
-    let role: Role = try reader.readCase(what: "saga step role")
+    let kind: UInt8 = try reader.read()
+    guard let role = Role(rawValue: kind & ~(16 | 32 | 64)) else {
+      throw .unknownValue(what: "saga step role", value: UInt64(kind))
+    }
+    let outside: OutsideStep? = kind & 32 == 0 ? nil : try OutsideStep(from: &reader)
+    let context: Bytes? =
+      kind & 64 == 0 ? nil : try reader.readShort(limit: Int(UInt16.max), what: "context")
     let flags = try reader.read(UInt8.self)
     self.init(
       keyspace, key, mutation, role: role, takesLock: flags & 1 != 0,
       isReplacedLater: flags & 2 != 0)
     self.name = name
+    self.outside = outside
+    self.context = context
+    isFree = kind & 16 != 0
     timeoutMilliseconds = try reader.read(UInt32.self)
     if flags & 4 != 0 { compensation = .mutation(try KeyMutation(withKindFrom: &reader)) }
     if flags & 8 != 0 { value = try SagaValue(from: &reader) }

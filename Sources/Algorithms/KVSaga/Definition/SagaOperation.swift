@@ -56,6 +56,12 @@ package struct SagaOperation: Hashable, Sendable {
   /// Whether an earlier run has executed the step, so that it only takes its write intent. Only
   /// the messages of a coordinator at `ClusterVersion.sixth` have this flag, and no plan.
   package internal(set) var isKept = false
+  /// Set if the step is a task or a signal.
+  package internal(set) var outside: OutsideStep?
+  /// Whether the step follows the pivot, and its saga has no write intent on its cp key.
+  package internal(set) var isFree: Bool = false
+  /// For a delete in a keyspace with siblings, the context of the read that saw them.
+  package var context: Bytes?
 
   package init(
     _ keyspace: KeyspaceID, _ key: Bytes, _ mutation: KeyMutation, role: Role,
@@ -77,10 +83,10 @@ package struct SagaOperation: Hashable, Sendable {
   var isAddition: Bool { mutation.kind == .add }
 
   /// Whether executing the step changes the record.
-  package var writes: Bool { !isCheck && !isKept }
+  package var writes: Bool { !isCheck && !isKept && outside == nil }
 
   package var takesIntent: Bool {
-    role == .compensatable && (takesLock || !isCheck)
+    role == .compensatable && (takesLock || !isCheck) && outside == nil
       && !(isKept && SagaFault.keptKeyUnclaimed.isPlanted)
   }
 
@@ -95,6 +101,9 @@ package struct SagaOperation: Hashable, Sendable {
 
   /// Whether the step uses a field that `ClusterVersion.fourth` has introduced.
   var isExtended: Bool { isCheck || condition != .always || timeToLiveMilliseconds != 0 }
+
+  /// Whether the step needs `ClusterVersion.sixth`.
+  package var needsStages: Bool { isOwnStage || context != nil }
 
   package func isSameKey(as other: SagaOperation) -> Bool {
     keyspace == other.keyspace && key == other.key

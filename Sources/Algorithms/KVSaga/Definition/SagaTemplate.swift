@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// A string with references to inputs and to the results of earlier steps, such as `order/${id}`,
 /// `-${amount}` or `${reserve.sum}`.
 package struct SagaTemplate: Hashable, Sendable {
@@ -12,6 +14,11 @@ package struct SagaTemplate: Hashable, Sendable {
   var isJSON: Bool = false
 
   package init(parts: [Part]) { self.parts = parts }
+
+  /// Returns `text` as it appears between the quotes of a JSON string.
+  static func escaped(_ text: String) -> String {
+    String(JSON.quoted(text).unicodeScalars.dropFirst().dropLast())
+  }
 
   /// The names of the inputs that the template refers to.
   var inputs: [String] {

@@ -17,11 +17,23 @@ package struct SagaValue: Hashable, Sendable {
   package enum Piece: Hashable, Sendable {
     case bytes(Bytes)
     case answer(step: Int, Field)
+    /// A field of the result of a task or a signal. It `isEscaped` if it is within a JSON string.
+    case field(step: Int, name: Bytes, isEscaped: Bool)
   }
 
   package var pieces: [Piece]
 
   package init(_ pieces: [Piece]) { self.pieces = pieces }
+
+  /// The steps whose results the value uses.
+  package var sources: [Int] {
+    pieces.compactMap {
+      switch $0 {
+      case .bytes: nil
+      case .answer(let step, _), .field(let step, _, _): step
+      }
+    }
+  }
 
   /// Computes the value from `results`, which is indexed by step. Returns `nil` if a referenced
   /// result is not available.
@@ -33,6 +45,12 @@ package struct SagaValue: Hashable, Sendable {
       case .answer(let step, let field):
         guard step < results.count, let text = results[step]?.text(of: field) else { return nil }
         writer.append(raw: Bytes(text))
+      case .field(let step, let name, let isEscaped):
+        guard step < results.count, case .reported(let encoded)? = results[step],
+          let text: Bytes = (try? StepResult(decoding: encoded))?[name]
+        else { return nil }
+        writer.append(raw: isEscaped ? Bytes(SagaTemplate.escaped(text.string)) : text)
+        guard writer.count <= SagaLimits.computedValueBytes else { return nil }
       }
     }
     return writer.take()
@@ -63,6 +81,7 @@ extension SagaOperation {
     operation.value = nil
     switch mutation {
     case .put(var put):
+      guard outside == nil || bytes.count <= Limits.taskDataBytes else { return nil }
       put.value = bytes
       operation.mutation = .put(put)
     case .append(var append):
@@ -70,6 +89,8 @@ extension SagaOperation {
       operation.mutation = .append(append)
     case .add(var add):
       guard let delta = Self.delta(bytes) else { return nil }
+      // The compensation could not negate this number.
+      for case .field in value.pieces where delta == .min { return nil }
       add.delta = delta
       operation.mutation = .add(add)
     case .delete: return nil
@@ -88,7 +109,7 @@ extension SagaOperation {
 
   /// Approximate memory used by the operation, including its key and values, in bytes.
   var bytes: Int {
-    var bytes = 64 + key.count
+    var bytes = 64 + key.count + (context?.count ?? 0)
     switch mutation {
     case .put(let put):
       bytes += put.value.count
@@ -104,6 +125,7 @@ extension SagaOperation {
     var operation = self
     operation.value = nil
     operation.compensation = .inverse
+    operation.context = context.map { _ in Bytes() }
     switch mutation {
     case .put(let put):
       // Keep the `ifAbsent` condition, so that the reason for a rejection can still be reported.
@@ -125,7 +147,8 @@ extension SagaValue {
   static let maximumPieces = 64
 
   /// Encoding: u8 count of parts, then the parts. A literal is u8 1 and its length-prefixed bytes.
-  /// A step result is u8 2, the u8 step and the u8 field.
+  /// A step result is u8 2, the u8 step and the u8 field. A field of a task or a signal is u8 3,
+  /// or 4 if it is escaped, the u8 step and its name (short string).
   func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(pieces.count))
     for piece in pieces {
@@ -137,6 +160,10 @@ extension SagaValue {
         writer.append(UInt8(2))
         writer.append(UInt8(step))
         writer.append(field.rawValue)
+      case .field(let step, let name, let isEscaped):
+        writer.append(UInt8(isEscaped ? 4 : 3))
+        writer.append(UInt8(step))
+        writer.append(short: name)
       }
     }
   }
@@ -152,6 +179,10 @@ extension SagaValue {
         let step = try reader.readStepNumber()
         let field: Field = try reader.readCase(what: "saga step result field")
         pieces.append(.answer(step: step, field))
+      case 3, 4:
+        let step: Int = try reader.readStepNumber()
+        let name: Bytes = try reader.readShort(limit: SagaQueue.nameBytes, what: "field name")
+        pieces.append(.field(step: step, name: name, isEscaped: kind == 4))
       default: throw .unknownValue(what: "saga value piece kind", value: UInt64(kind))
       }
     }

@@ -38,7 +38,8 @@ package indirect enum SagaEntry: Hashable, Sendable {
   case message(SagaMessage, SagaWatermark)
   /// A response from a participant to a coordinator.
   case answer(SagaResponse)
-  /// The coordinator's leader timed out waiting for the response to a step.
+  /// The coordinator's leader timed out waiting for the response to a step, or has found the timer
+  /// of a waiting saga due.
   case timedOut(SagaRun, SagaID, number: Int, attempt: UInt32)
   /// Asks a coordinator which sagas have ended, because the given group still stores records of
   /// their steps.
@@ -137,7 +138,7 @@ extension ByteReader {
 /// Encoding: u8 kind, the `SagaRun`, saga ID, u8 step, the operation, and then for some kinds:
 ///
 /// - `step`: the saga's age, u32 attempt
-/// - `version`: u32 attempt
+/// - `version` and `deleteSiblings`: u32 attempt
 /// - `write`: u32 attempt, the version
 extension SagaMessage {
   private var kind: UInt8 {
@@ -150,6 +151,7 @@ extension SagaMessage {
     case .version: 7
     case .write: 8
     case .release: 9
+    case .deleteSiblings: 10
     }
   }
 
@@ -163,7 +165,7 @@ extension SagaMessage {
     case .step(let age, let attempt):
       age.encode(into: &writer)
       writer.append(attempt)
-    case .version(let attempt): writer.append(attempt)
+    case .version(let attempt), .deleteSiblings(let attempt): writer.append(attempt)
     case .write(let version, let attempt):
       writer.append(attempt)
       version.encode(into: &writer)
@@ -190,6 +192,7 @@ extension SagaMessage {
       let attempt = try reader.read(UInt32.self)
       body = .write(try Version(from: &reader), attempt: attempt)
     case 9: body = .release
+    case 10: body = .deleteSiblings(attempt: try reader.read(UInt32.self))
     default: throw .unknownValue(what: "saga message kind", value: UInt64(kind))
     }
   }

@@ -21,6 +21,8 @@ package struct SagaMessage: Hashable, Sendable {
     /// Reserve a version for the step. This case and `write` are sent to an ap replica.
     case version(attempt: UInt32)
     case write(Version, attempt: UInt32)
+    /// Delete the siblings in the step's context. A repetition is harmless, so it needs no version.
+    case deleteSiblings(attempt: UInt32)
   }
 
   package var run: SagaRun
@@ -35,7 +37,7 @@ package struct SagaMessage: Hashable, Sendable {
   /// The attempt number if the message is for an ap replica; `nil` if it is for a group's log.
   package var apAttempt: UInt32? {
     switch body {
-    case .version(let attempt), .write(_, let attempt): attempt
+    case .version(let attempt), .write(_, let attempt), .deleteSiblings(let attempt): attempt
     case .step, .compensate, .close, .fence, .end, .release: nil
     }
   }
@@ -63,12 +65,13 @@ extension SagaRecord {
         message($0, undoing.steps[$0] == .closing ? .close : .compensate)
       }
     case .ending(let ending):
-      ending.keys.map { message($0, .end(isFinal: ending.outcome != nil)) }
-    case .stuck, .ended: []
+      ending.keys.map { message($0, .end(isFinal: ending.isFinal)) }
+    case .waiting, .stuck, .ended: []
     }
   }
 
   private func body(_ running: Running) -> SagaMessage.Body {
+    if operations[running.step].context != nil { return .deleteSiblings(attempt: running.attempt) }
     if operations[running.step].isAP {
       return running.version.map { .write($0, attempt: running.attempt) }
         ?? .version(attempt: running.attempt)
@@ -80,7 +83,7 @@ extension SagaRecord {
   private func plantedMessages(_ running: Running) -> [SagaMessage] {
     let next = running.step + 1
     if SagaFault.pivotNotAwaited.isPlanted, operations[running.step].role == .pivot,
-      next < operations.count, !operations[next].isAP
+      next < operations.count, !operations[next].isAP, !operations[next].isOwnStage
     {
       return [message(next, .step(age, attempt: 0))]
     }
@@ -91,6 +94,15 @@ extension SagaRecord {
   /// Builds the message for a step, with the results of earlier steps substituted.
   private func message(_ number: Int, _ body: SagaMessage.Body) -> SagaMessage {
     var operation = operations[number].resolved(results) ?? operations[number]
+    if isStaged, isFreeWrite {
+      let role: SagaOperation.Role =
+        SagaFault.freeWriteIgnoresIntents.isPlanted ? .retriable : .pivot
+      if stage.isUnwinding, let reversal: KeyMutation = operation.reversal {
+        operation = SagaOperation(operation.keyspace, operation.key, reversal, role: role)
+      }
+      operation.role = role
+      return SagaMessage(run: run, saga: id, number: number, operation: operation, body: body)
+    }
     // A conflict is invisible to the caller, so it must not have the effects of a cancellation.
     if isExact, isRestarting, !operations[number].compensatesExactly,
       !SagaFault.restartRunsCustomUndo.isPlanted

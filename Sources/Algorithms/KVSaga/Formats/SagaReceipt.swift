@@ -89,7 +89,7 @@ extension SagaReceipt.Details {
     guard let outcome: SagaRecord.Outcome = record.outcome,
       !record.id.isGenerated(for: record.title)
     else { return nil }
-    let first: SagaOperation = record.operations[0]
+    let first: SagaOperation = record.operations.first { !$0.isSignal } ?? record.operations[0]
     self.init(
       outcome: outcome,
       portableDigest: SagaRecord.portableDigest(title: record.title, record.operations),

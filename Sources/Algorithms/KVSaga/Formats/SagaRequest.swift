@@ -5,10 +5,14 @@ internal import KVCommand
 /// the saga's ID as the key.
 package enum SagaRequest: Hashable, Sendable {
   case start(SagaPlan)
-  case command(SagaRecord.OperatorCommand)
+  case command(SagaCommand)
+  case outside(OutsideRequest)
+
+  private static var userKind: UInt8 { 4 }
 
   /// Encoding: u8 kind. A start continues with the u64 creation time, the title (short string), a
-  /// u8 step count and the steps. An operator command continues with its u8 value.
+  /// u8 step count and the steps. An operator command continues with its u8 value, and the kind 3
+  /// with an `OutsideRequest`.
   package var encoded: Bytes {
     var writer = ByteWriter()
     switch self {
@@ -19,12 +23,38 @@ package enum SagaRequest: Hashable, Sendable {
     case .command(let command):
       writer.append(UInt8(2))
       writer.append(command.rawValue)
+    case .outside(let request):
+      writer.append(UInt8(3))
+      request.encode(into: &writer)
     }
     return writer.take()
   }
 
-  /// Decodes a request that occupies all of `bytes`.
+  /// Prefixes an encoded request with u8 4 and a user's name (short string). The access gate does
+  /// that for a start, and for an abort that needs the saga's starter.
+  package static func encoding(_ request: Bytes, by user: Bytes) -> Bytes {
+    var writer = ByteWriter(capacity: request.count + user.count + 3)
+    writer.append(userKind)
+    writer.append(short: user)
+    writer.append(raw: request)
+    return writer.take()
+  }
+
+  /// Reverses `encoding(_:by:)`. `user` is `nil` if the request has no such prefix.
+  package static func split(_ bytes: Bytes) -> (request: Bytes, user: Bytes?) {
+    var reader = ByteReader(bytes)
+    guard (try? reader.read(UInt8.self)) == userKind,
+      let user: Bytes = try? reader.readShort(limit: Limits.metadataBytes, what: "user name")
+    else { return (bytes, nil) }
+    return (reader.readRest(), user)
+  }
+
+  /// Whether an encoded request is a start, which is cheaper to tell than to decode it.
+  package static func isStart(_ bytes: Bytes) -> Bool { split(bytes).request.hasPrefix(Bytes([1])) }
+
+  /// Decodes a request that occupies all of `bytes`, and ignores its user.
   package init(decoding bytes: Bytes) throws(WireError) {
+    let bytes: Bytes = Self.split(bytes).request
     var reader = ByteReader(bytes)
     let kind = try reader.read(UInt8.self)
     switch kind {
@@ -34,134 +64,28 @@ package enum SagaRequest: Hashable, Sendable {
       }
       let created = try reader.read(UInt64.self)
       let title = try reader.readText(limit: Limits.metadataBytes, what: "saga title")
-      var plan = SagaPlan(
-        createdMilliseconds: created, title: title, steps: try reader.readSagaOperations())
-      // Recompute which keys a later step overwrites, instead of trusting the client's flags. A
-      // wrong flag could make another saga wait forever.
-      plan.noteReplacements()
+      // The plan recomputes its flags. A wrong one could make another saga wait forever.
+      let steps: [SagaOperation] = try reader.readSagaOperations()
+      let plan = SagaPlan(createdMilliseconds: created, title: title, steps: steps)
+        .withStages
+      // The log gets the original bytes, and an older node could not decode this flag.
+      guard zip(steps, plan.steps).allSatisfy({ !$0.isFree || $1.isFree }) else {
+        throw .invalid("saga: a step is wrongly marked as a free write")
+      }
       self = .start(plan)
-    case 2:
-      let command: SagaRecord.OperatorCommand = try reader.readCase(what: "saga operator command")
-      self = .command(command)
+    case 2: self = .command(try reader.readCase(what: "saga operator command"))
+    case 3: self = .outside(try OutsideRequest(from: &reader))
     default: throw .unknownValue(what: "saga request kind", value: UInt64(kind))
     }
     try reader.finish()
   }
-}
 
-/// A saga as submitted to its coordinator: a definition with its inputs substituted.
-package struct SagaPlan: Hashable, Sendable {
-  package var createdMilliseconds: UInt64
-  package var title: String
-  package var steps: [SagaOperation]
-
-  package init(createdMilliseconds: UInt64, title: String, steps: [SagaOperation]) {
-    self.createdMilliseconds = createdMilliseconds
-    self.title = title
-    self.steps = steps
-  }
-
-  mutating func noteReplacements() {
-    for at in steps.indices {
-      steps[at].isReplacedLater = steps[(at + 1)...].contains {
-        $0.isSameKey(as: steps[at]) && !$0.isAddition
-      }
-    }
-  }
-
-  fileprivate func encodeBody(into writer: inout ByteWriter) {
-    writer.append(short: title)
-    writer.append(UInt8(steps.count))
-    for step in steps { step.encode(into: &writer) }
-  }
-
-  /// Digest of the title and the steps. The creation time is excluded.
-  package var digest: UInt64 {
-    var writer = ByteWriter()
-    encodeBody(into: &writer)
-    return XXH3.hash(writer.take())
-  }
-
-  /// The first invalid step and the reason, or `nil` if the plan is valid. A client can encode a
-  /// plan without a JSON definition, so some of the rules for definitions are checked here too.
-  package var problem: (step: Int, text: String)? {
-    let pivot = steps.firstIndex { $0.role == .pivot }
-    for (at, step) in steps.enumerated() {
-      if let problem = problem(with: step, at, pivot: pivot) { return (at, problem) }
-      if step.isExtended, let problem = conditionProblem(at) { return (at, problem) }
-    }
-    return nil
-  }
-
-  private func conditionProblem(_ at: Int) -> String? {
-    let step = steps[at]
-    if step.isAP { return "is in an ap keyspace, so it cannot have a condition or a time to live" }
-    if step.timeToLiveMilliseconds != 0, step.isCheck || step.mutation.kind != .put {
-      return "has a time to live but is not a put"
-    }
-    if step.role == .retriable, step.isCheck || step.condition != .always {
-      return "has a condition but comes after the pivot"
-    }
-    guard case .ifVersion = step.condition else { return nil }
-    if steps[..<at].contains(where: { $0.isSameKey(as: step) }) {
-      return "has 'if_version' but is not the first step on its key; move the condition there"
-    }
-    let isWrittenLater = steps[(at + 1)...].contains { $0.isSameKey(as: step) && !$0.isCheck }
-    if isWrittenLater, !step.takesLock {
-      return "has 'if_version', but the record could change before a later step writes it; "
-        + "add \"lock\": true to step '\(step.name)'"
-    }
-    // Only a default compensation under a lock keeps the version for the saga's next run.
-    let claims = steps.filter { $0.isSameKey(as: step) && $0.takesIntent }
-    let reason = "has 'if_version', but a compensation would change the version before a restart"
-    if let first = claims.first, !first.takesLock {
-      return "\(reason); add \"lock\": true to step '\(first.name)'"
-    }
-    return claims.first { $0.compensation != .inverse }
-      .map { "\(reason); remove 'compensate' from step '\($0.name)'" }
-  }
-
-  private func problem(with step: SagaOperation, _ at: Int, pivot: Int?) -> String? {
-    if let problem = step.mutation.problem { return "is invalid: \(problem)" }
-    if case .add(let add) = step.mutation, add.delta == .min {
-      return "has an out-of-range delta (\(add.delta)): compensating the step would negate the "
-        + "delta, which overflows 64 bits"
-    }
-    if let value = step.value {
-      guard value.pieces.count <= SagaValue.maximumPieces else {
-        return "has a value with more than \(SagaValue.maximumPieces) parts"
-      }
-      for case .answer(let earlier, let field) in value.pieces {
-        guard earlier < at else {
-          return "refers to the result of step \(earlier + 1), which is not an earlier step"
-        }
-        guard field == .version || !steps[earlier].isAP else {
-          return "refers to '\(field.name)' of step \(earlier + 1), but a step in an ap keyspace "
-            + "has no such result"
-        }
-      }
-    }
-    if step.isAP {
-      guard step.role == .retriable else {
-        return "is in an ap keyspace and cannot be compensated; move it after the pivot"
-      }
-      let problem = step.mutation.problemWithoutConsensus
-      return problem.map { "is in an ap keyspace: \($0)" }
-    }
-    switch step.role {
-    case .compensatable:
-      if let pivot, pivot < at { return "is marked as compensatable but comes after the pivot" }
-      guard case .delete = step.mutation, !step.takesLock else { return nil }
-      return "is a delete before the pivot without a lock; it needs one so that the record can be "
-        + "restored"
-    case .pivot: return pivot == at ? nil : "is a second pivot; a saga can have only one"
-    case .retriable:
-      guard let pivot, pivot < at else { return "is marked as retriable but is not after a pivot" }
-      let isClaimed = steps[..<pivot].contains { $0.isSameKey(as: step) && $0.takesIntent }
-      guard !isClaimed else { return nil }
-      return
-        "is not allowed after the pivot: another saga could block it by holding its key. After "
-        + "the pivot, use only keys that a step before the pivot has changed or locked"
+  /// Whether the request needs `ClusterVersion.sixth`.
+  package var needsStages: Bool {
+    switch self {
+    case .start(let plan): plan.steps.contains(where: \.needsStages)
+    case .command: false
+    case .outside: true
     }
   }
 }

@@ -46,6 +46,8 @@ enum SagaStateFormat {
   /// - 3, ending: u8 outcome (0 if the saga restarts), u8 key count, the keys
   /// - 4, stuck: the same fields as for running, then the rejection
   /// - 5, ended: u8 outcome
+  /// - 6, ending a stage: the next `SagaStage`, u8 key count, the keys
+  /// - 7, waiting: the `SagaWait`
   static func encode(_ state: SagaRecord.State, into writer: inout ByteWriter) {
     switch state {
     case .running(let running):
@@ -56,14 +58,21 @@ enum SagaStateFormat {
       writer.append(undoing.restarts)
       for step in undoing.steps { encode(step, into: &writer) }
     case .ending(let ending):
-      writer.append(UInt8(3))
-      writer.append(ending.outcome?.rawValue ?? 0)
+      writer.append(UInt8(ending.next == nil ? 3 : 6))
+      if let next: SagaStage = ending.next {
+        next.encode(into: &writer)
+      } else {
+        writer.append(ending.outcome?.rawValue ?? 0)
+      }
       writer.append(UInt8(ending.keys.count))
       for key in ending.keys { writer.append(UInt8(key)) }
     case .stuck(let running, let result):
       writer.append(UInt8(4))
       encode(running, into: &writer)
       result.encode(into: &writer)
+    case .waiting(let wait):
+      writer.append(UInt8(7))
+      wait.encode(into: &writer)
     case .ended(let outcome):
       writer.append(UInt8(5))
       writer.append(outcome.rawValue)
@@ -81,8 +90,9 @@ enum SagaStateFormat {
       var undoing: [SagaRecord.CompensationStatus] = []
       for _ in 0..<steps { undoing.append(try self.undoing(from: &reader)) }
       return .compensating(SagaRecord.Compensating(steps: undoing, restarts: restarts))
-    case 3:
-      let outcome = try reader.read(UInt8.self)
+    case 3, 6:
+      let next: SagaStage? = kind == 6 ? try SagaStage(from: &reader, steps: steps) : nil
+      let outcome: UInt8 = kind == 6 ? 0 : try reader.read()
       var keys: [Int] = []
       for _ in 0..<(try reader.read(UInt8.self)) { keys.append(try reader.readStepNumber()) }
       guard keys.allSatisfy({ $0 < steps }) else {
@@ -90,11 +100,15 @@ enum SagaStateFormat {
       }
       return .ending(
         SagaRecord.Ending(
-          outcome: outcome == 0 ? nil : try self.outcome(outcome), keys: keys))
+          outcome: outcome == 0 ? nil : try self.outcome(outcome), keys: keys, next: next))
     case 4:
       let running = try running(from: &reader, steps: steps)
       return .stuck(running, try CommandResult(from: &reader))
     case 5: return .ended(try outcome(try reader.read(UInt8.self)))
+    case 7:
+      let wait = try SagaWait(from: &reader)
+      guard wait.step < steps else { throw .invalid("saga state: step number is out of range") }
+      return .waiting(wait)
     default: throw .unknownValue(what: "saga state", value: UInt64(kind))
     }
   }

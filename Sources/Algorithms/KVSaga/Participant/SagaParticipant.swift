@@ -199,7 +199,7 @@ package struct SagaParticipant: Sendable {
       record.value != row.before?.value, let new = DecimalText.parse(record.value)
     else { return false }
     let old = replaced.flatMap { DecimalText.parse($0.value) } ?? 0
-    return new < min(old, add.minimum) || new > max(old, add.maximum)
+    return add.isBroken(from: old, to: new)
   }
 
   /// Executes the compensation. Returns the rejection if it fails, or `nil` on success.

@@ -9,6 +9,8 @@ package enum JSON: Hashable, Sendable {
   case text(String)
   case array([JSON])
   case object([Member])
+  /// Text that is valid JSON already, and whose numbers must keep all their digits.
+  case encoded(String)
 
   package struct Member: Hashable, Sendable {
     package var name: String
@@ -51,6 +53,7 @@ package enum JSON: Hashable, Sendable {
     case .unsigned(let value): out += String(value).utf8
     case .number(let value): out += (value.isFinite ? String(value) : "null").utf8
     case .text(let text): Self.write(text, into: &out)
+    case .encoded(let text): out += text.utf8
     case .array(let values):
       out.append(UInt8(ascii: "["))
       for (index, value) in values.enumerated() {

@@ -55,6 +55,11 @@ struct RestoreStages: Sendable {
       for (saga, version) in backup.reservations where keepsSagas {
         try await awaitStep(of: saga, version)
       }
+      if keepsSagas, let sagas: String = backup.unfinished.outsideWork {
+        target.cluster.host.warn(
+          "workers may have done more for these sagas than the backup shows: \(sagas); list them "
+            + "with 'kvctl saga ls --waiting', and reconcile them with the outside systems")
+      }
       return .finish
     case .cancelling:
       try await target.forEachPartition { try await target.send(.unlock, to: $0) }

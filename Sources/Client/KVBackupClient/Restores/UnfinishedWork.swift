@@ -15,13 +15,29 @@ struct UnfinishedWork: Sendable {
 
   /// The source cluster's limits bound their number.
   private var sagas: [(id: Bytes, keyspaces: [KeyspaceID])] = []
+  private var outside = Names()
   /// The leases of each keyspace, and its Redis pops that wait for a confirmation.
   private var leases: [KeyspaceID: Names] = [:]
 
   var hasSagas: Bool { !sagas.isEmpty }
 
+  /// Describes the sagas with tasks or signals, which the outside world may have seen further steps
+  /// of. It is `nil` if there are none.
+  var outsideWork: String? {
+    guard outside.count > 0 else { return nil }
+    return Self.list(outside.first, of: outside.count)
+  }
+
+  private static func list(_ names: [String], of count: Int) -> String {
+    let rest = count > shownNames ? ", and \(count - shownNames) more" : ""
+    return names.prefix(shownNames).joined(separator: ", ") + rest
+  }
+
   mutating func note(_ saga: SagaRecord) {
     sagas.append((saga.id.name.detached(), saga.operations.map(\.keyspace)))
+    guard saga.operations.contains(where: { $0.outside != nil }) else { return }
+    outside.count += 1
+    if outside.first.count < Self.shownNames { outside.first.append("'\(saga.id)'") }
   }
 
   /// `elapsed` is the time of the row's partition.
@@ -55,8 +71,6 @@ struct UnfinishedWork: Sendable {
       names += leases[keyspace.id]?.first.map { "\($0) in '\(keyspace.name)'" } ?? []
       count += leases[keyspace.id]?.count ?? 0
     }
-    guard count > 0 else { return nil }
-    let rest = count > Self.shownNames ? ", and \(count - Self.shownNames) more" : ""
-    return names.prefix(Self.shownNames).joined(separator: ", ") + rest
+    return count > 0 ? Self.list(names, of: count) : nil
   }
 }

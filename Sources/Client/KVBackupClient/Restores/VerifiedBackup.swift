@@ -100,7 +100,9 @@ struct VerifiedBackup: Sendable {
       guard record.version.rawValue < 1 << 62 else { throw .invalid("version of a record") }
       highestVersion = max(highestVersion, record.version.rawValue)
       try unfinished.note(row, record, elapsed: elapsed)
-      guard row.keyspace == .sagas, try EndedSaga.read(record.value) == nil else { continue }
+      guard row.keyspace == .sagas || row.keyspace == .parkedSagas,
+        try EndedSaga.read(record.value) == nil
+      else { continue }
       let saga = try SagaRecord(decoding: record.value.detached())
       unfinished.note(saga)
       guard let version = saga.reservedVersion else { continue }

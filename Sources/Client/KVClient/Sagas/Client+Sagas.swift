@@ -122,6 +122,8 @@ extension Client {
     let id = try await start(definition, inputs: inputs, id, isPlaced: true, call)
     let states = SagaProgress(
       client: self, id: id, options: call.options, deadline: call, waitsForEnd: true)
+    awaitedSagas.withLock { $0 += 1 }
+    defer { awaitedSagas.withLock { $0 -= 1 } }
     var last: Saga?
     do throws(KVError) {
       for try await saga in states { last = saga }
@@ -230,7 +232,7 @@ extension Client {
     _ observer: (SagaSubmission) -> Void
   ) async throws(KVError) -> Outcome {
     observer(SagaSubmission(id: id))
-    let outcome = await submit(.start(plan), of: id, call.options)
+    let outcome = await submit(.start(plan), of: Bytes(id), call.options)
     switch outcome {
     // The version is the index of the log entry that started the saga.
     case .applied(.written(let first), let receipt):
@@ -238,6 +240,10 @@ extension Client {
     case .applied(.sagaRefused(.otherBody), _): observer(SagaSubmission(id: id, existed: true))
     default:
       var error = KVError(outcome)
+      if error.message.hasPrefix("cannot decode"), SagaRequest.start(plan).needsStages {
+        error.message += "; this saga needs cluster version 6, so finish the upgrade first"
+        throw error
+      }
       guard error.outcome == .unknown else { break }
       error.message = "saga '\(id)' may have started: \(error.message)"
       throw error
@@ -381,7 +387,8 @@ extension Client {
   /// flight and succeeds, the saga is not compensated and continues instead.
   ///
   /// A saga cannot be aborted once its result is decided. That is the case if the saga is past its
-  /// pivot, or is being compensated and will not restart.
+  /// pivot, or is being compensated and will not restart. Only an administrator and the user who
+  /// started the saga may abort it.
   ///
   /// - Parameters:
   ///   - id: The saga ID.
@@ -396,13 +403,13 @@ extension Client {
   private func request(
     _ request: SagaRequest, of id: String, _ options: Options
   ) async throws(KVError) {
-    try Self.check(await submit(request, of: id, options))
+    try Self.check(await submit(request, of: Bytes(id), options))
   }
 
-  private func submit(
-    _ request: SagaRequest, of id: String, _ options: Options
+  func submit(
+    _ request: SagaRequest, of id: Bytes, _ options: Options
   ) async -> Outcome {
-    await perform(.mutate(key: Bytes(id), .put(value: request.encoded)), Self.core(options))
+    await perform(.mutate(key: id, .put(value: request.encoded)), Self.core(options))
   }
 
   private static func check(_ outcome: Outcome) throws(KVError) {

@@ -21,7 +21,7 @@ extension Saga {
       case undone
       /// A step or compensation that must succeed was refused. The saga needs an operator.
       case stuck
-      /// The step was refused and is being retried automatically.
+      /// The step was refused and is being retried automatically, or a worker has asked for that.
       case retried
       /// An operator requested a retry.
       case ordered

@@ -10,7 +10,7 @@ package import KVSaga
 public struct Saga: Hashable, Sendable {
   /// The lifecycle state of a saga.
   public enum State: String, Hashable, Sendable {
-    /// The saga is executing its steps.
+    /// The saga is executing its steps, or waits for a task or a signal (`Saga.waiting`).
     case running
     /// The saga is compensating its completed steps.
     case compensating
@@ -68,7 +68,7 @@ public struct Saga: Hashable, Sendable {
 
     /// The name of the step in the saga's definition.
     public var name: String
-    /// The key of the record that the step changes.
+    /// The key of the record that the step changes. A task or a signal has an empty key.
     public var key: [UInt8]
     /// The state of the step. After a restart this refers to the latest attempt, but the step that
     /// conflicted stays `refused` until it runs again.
@@ -83,6 +83,9 @@ public struct Saga: Hashable, Sendable {
     /// Whether a compensation of the step took the counter beyond the step's bounds, for example
     /// because a credit had already been spent. This stays `true` if the saga restarts.
     public var isOutOfBounds = false
+    /// The result of a task or a signal. A value other than a string is JSON text.
+    public var result: [String: String]? { reported?.strings }
+    package var reported: StepResult?
 
     /// Creates a step, for example in a test double.
     public init(
@@ -109,7 +112,7 @@ public struct Saga: Hashable, Sendable {
   /// completed.
   public var reason: String?
   /// The number of attempts, from 1 to 100. A saga restarts when it conflicts with another saga
-  /// over a record.
+  /// over a record. The count starts again after a task or a signal.
   public var runs: Int
   /// The start time in milliseconds since 1970, by the clock of the partition that coordinates the
   /// saga.
@@ -119,6 +122,8 @@ public struct Saga: Hashable, Sendable {
   /// The saga's history, oldest event first. At most the last 64 events are kept. A restart
   /// discards the earlier events, except for the conflict that caused it.
   public var events: [Event]
+  /// The task or signal for which the saga waits, if any.
+  public var waiting: Wait?
   /// Whether the cluster has purged the saga's record, and keeps only its ID, state and times. The
   /// name, the steps and the events are then empty, and `runs` is 0.
   public var isPurged: Bool { runs == 0 }
@@ -149,8 +154,10 @@ public struct Saga: Hashable, Sendable {
     state =
       switch record.state {
       case _ where record.isStuck: .stuck
-      case .running: .running
+      case .running, .waiting: record.stage.isUnwinding ? .compensating : .running
       case .compensating: .compensating
+      case .ending(let ending) where ending.next != nil:
+        record.isRollingBack ? .compensating : .running
       case .ending: .ending
       case .stuck: .stuck
       case .ended(.completed): .completed
@@ -161,6 +168,7 @@ public struct Saga: Hashable, Sendable {
     let events = record.events.map { Event($0, names) }
     self.events = events
     reason = SagaReason(record).message
+    waiting = Wait(record)
     steps = record.operations.indices.prefix(record.isPurged ? 0 : .max).map { at in
       let operation = record.operations[at]
       let answer = record.results[at].flatMap { Answer($0) }
@@ -168,10 +176,15 @@ public struct Saga: Hashable, Sendable {
       var state = last?.kind.stepState ?? .open
       // A step that an earlier run left in place has a result, even if it has since conflicted.
       if answer != nil, last == nil || state == .refused { state = .done }
+      let reported: StepResult? = record.result(of: at)
+      // A signal can have a result before its step is reached.
+      if reported != nil, last == nil, at < record.stage.start { state = .done }
       var step = Step(
-        name: operation.name, key: operation.key.array, state: state, answer: answer,
+        name: operation.name, key: operation.outside == nil ? operation.key.array : [],
+        state: state, answer: answer,
         isLeftInPlace: record.isLeftInPlace(at))
       step.isOutOfBounds = record.isOutOfBounds(at)
+      step.reported = reported
       return step
     }
   }
@@ -198,6 +211,10 @@ private struct SagaReason {
   init(_ record: SagaRecord) { self.record = record }
 
   var message: String? {
+    if record.isSuspect {
+      return (cause.map { "\($0); " } ?? "")
+        + "a recovery may have lost or repeated one of its writes"
+    }
     guard record.hasInexactRestart else { return cause }
     return (cause.map { "\($0); " } ?? "")
       + "a restart before cluster version 6 may have repeated a step or a compensation"
@@ -205,15 +222,15 @@ private struct SagaReason {
 
   private var cause: String? {
     switch record.state {
+    case .stuck(let running, let refusal) where record.stage.isUnwinding:
+      return notCompensated(running.step, refusal)
     case .stuck(let running, let refusal): return refused(running.step, refusal)
     case .compensating(let undoing):
       for (number, step) in undoing.steps.enumerated() {
-        if case .stuck(let refusal) = step {
-          return "step '\(name(number))' cannot be compensated: \(describe(refusal, of: number))"
-        }
+        if case .stuck(let refusal) = step { return notCompensated(number, refusal) }
       }
     case .ended(.completed): return nil
-    case .running, .ending, .ended: break
+    case .running, .waiting, .ending, .ended: break
     }
     switch record.cause {
     case .refused(let step, let refusal): return refused(step, refusal)
@@ -222,6 +239,10 @@ private struct SagaReason {
     case .aborted(let step): return "the saga was aborted at step '\(name(step))'"
     case nil: return nil
     }
+  }
+
+  private func notCompensated(_ step: Int, _ refusal: CommandResult) -> String {
+    "step '\(name(step))' cannot be compensated: \(describe(refusal, of: step))"
   }
 
   private func refused(_ step: Int, _ refusal: CommandResult) -> String {
@@ -254,7 +275,8 @@ private struct SagaReason {
         put.condition == .ifAbsent
       else { return "the record does not have the expected value" }
       return "the record already exists"
-    case .outOfRange(let reason), .refused(let reason): return reason
+    case .outOfRange(let reason), .refused(let reason):
+      return reason.isEmpty ? "no reason was given" : reason
     case .keyspaceDropped: return "the keyspace was permanently dropped"
     case .effective, .sessionRefused, .misuse, .other: return "\(result)"
     }

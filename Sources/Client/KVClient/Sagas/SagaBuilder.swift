@@ -128,6 +128,63 @@ public struct SagaBuilder: Sendable {
     append("delete", key, .delete, options)
   }
 
+  /// Adds a step that deletes the siblings that a read has seen, in an ap keyspace. It must follow
+  /// the pivot.
+  ///
+  /// - Parameters:
+  ///   - key: The key to delete.
+  ///   - context: The context of the read. Values that were written later survive.
+  ///   - options: The step's settings.
+  /// - Returns: A reference through which later steps can use this step's `version`.
+  @discardableResult
+  public mutating func delete(
+    _ key: String, context: ReadContext, as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    let reference: SagaStepReference = delete(key, as: options)
+    let text = SagaTemplate(parts: [.text(Encodings.base64(context.bytes))])
+    definition.steps[definition.steps.count - 1].context = text
+    return reference
+  }
+
+  /// Adds a step that a worker executes (see `Client.work(on:parallel:timeToLive:options:_:)`).
+  ///
+  /// - Parameters:
+  ///   - queue: The queue from which workers claim the task.
+  ///   - input: The task's input, of at most 8 KiB. It may interpolate earlier results.
+  ///   - results: The fields that the task's result must have.
+  ///   - undoQueue: The queue of the task's compensation. Pass `nil` only if the task has no effect
+  ///     or follows the pivot.
+  ///   - options: The step's keyspace, name, pivot and timeout. The timeout defaults to one hour.
+  /// - Returns: A reference whose subscript gives later steps the fields of the result.
+  @discardableResult
+  public mutating func task(
+    _ queue: String, input: SagaText = "", results: [String] = [], undoQueue: String?,
+    as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    let task = OutsideStep(queue: queue, undoQueue: undoQueue, results: results)
+    return append("task", "", .outside(task, input: SagaTemplate(parts: input.parts)), options)
+  }
+
+  /// Adds a step that waits for `Client.signalSaga(_:step:result:options:)`.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the step, which replaces the one in `options`.
+  ///   - results: The fields that the signal's result must have.
+  ///   - timeout: How long to wait, at most 30 days. `nil` means that of `options`, or one hour.
+  ///   - options: The step's keyspace and pivot.
+  /// - Returns: A reference whose subscript gives later steps the fields of the result.
+  @discardableResult
+  public mutating func signal(
+    _ name: String, results: [String] = [], timeout: Duration? = nil,
+    as options: SagaStepOptions = SagaStepOptions()
+  ) -> SagaStepReference {
+    var options: SagaStepOptions = options
+    options.name = name
+    options.timeout = timeout ?? options.timeout
+    let signal = OutsideStep(queue: nil, results: results)
+    return append("signal", "", .outside(signal, input: SagaTemplate(parts: [])), options)
+  }
+
   /// Adds a step that changes nothing, and is refused unless a record meets a condition.
   ///
   /// - Parameters:
@@ -323,6 +380,11 @@ public struct SagaStepReference: Hashable, Sendable {
   public var length: Answer { answer(.length) }
   /// Whether the record existed before a `delete` step in a cp keyspace, as `true` or `false`.
   public var existed: Answer { answer(.existed) }
+
+  /// A field of the result of a task or a signal, which the step must declare.
+  ///
+  /// - Parameter field: The name of the field.
+  public subscript(field: String) -> Answer { Answer(part: .result(step: name, field: field)) }
 
   private func answer(_ field: SagaValue.Field) -> Answer {
     Answer(part: .result(step: name, field: field.name))

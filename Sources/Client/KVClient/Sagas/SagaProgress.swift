@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// An asynchronous sequence of a saga's states. It yields the saga whenever polling finds a change,
 /// and finishes when the saga ends or is stuck.
 ///
@@ -10,6 +12,9 @@ public struct SagaProgress: AsyncSequence, Sendable {
 
   private static let firstPause = Duration.milliseconds(2)
   private static let longestPause = Duration.milliseconds(500)
+
+  /// Limits the rate of the polls of a client that waits for many slow sagas.
+  private static let pausePerSaga: Duration = .milliseconds(4)
 
   let client: Client
   let id: String
@@ -25,6 +30,7 @@ public struct SagaProgress: AsyncSequence, Sendable {
     fileprivate let progress: SagaProgress
     private var last: Saga?
     private var pause = SagaProgress.firstPause
+    private let began: ContinuousClock.Instant = .now
 
     fileprivate init(_ progress: SagaProgress) { self.progress = progress }
 
@@ -38,6 +44,7 @@ public struct SagaProgress: AsyncSequence, Sendable {
     ///   affect the saga itself.
     public mutating func next() async throws(KVError) -> Saga? {
       if let last, last.state.isEnd || last.state == .stuck { return nil }
+      if last != nil, progress.waitsForEnd { try await sleep() }
       while true {
         if let deadline = progress.deadline, deadline.remaining == .zero {
           throw KVError(
@@ -56,13 +63,21 @@ public struct SagaProgress: AsyncSequence, Sendable {
           pause = SagaProgress.firstPause
           return saga
         }
-        do {
-          try await Task.sleep(for: Swift.min(pause, progress.deadline?.remaining ?? pause))
-        } catch {
-          throw KVError(.rejected, .cancelled, "the task watching the saga was cancelled")
-        }
-        pause = Swift.min(pause * 2, SagaProgress.longestPause)
+        try await sleep()
       }
+    }
+
+    private mutating func sleep() async throws(KVError) {
+      let awaited: Int = progress.waitsForEnd ? progress.client.awaitedSagas.withLock { $0 } : 0
+      let share: Duration = Swift.min(
+        SagaProgress.pausePerSaga * awaited, began.duration(to: .now) * 2)
+      let time: Duration = Swift.max(pause, share)
+      do {
+        try await Task.sleep(for: Swift.min(time, progress.deadline?.remaining ?? time))
+      } catch {
+        throw KVError(.rejected, .cancelled, "the task watching the saga was cancelled")
+      }
+      pause = Swift.min(pause * 2, SagaProgress.longestPause)
     }
 
     /// Waits for the next change of the saga, like `next()`.

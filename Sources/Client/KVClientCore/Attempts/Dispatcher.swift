@@ -101,8 +101,8 @@ struct Dispatcher: Sendable {
     var answerBy = now + base * (1 << UInt64(min(call.attempts.count, 3))) + travel
     // Only an overdue attempt extends the deadline, so it must become overdue before that.
     if call.awaitsBusyLeader { answerBy = now + attemptTimeout }
-    // A node holds a watch until it has a change, so a late response does not mean a slow node.
-    if call.work.isWatch { answerBy = call.deadline }
+    // A node holds a poll until it has an answer, so a late response does not mean a slow node.
+    if call.work.isPoll { answerBy = call.deadline }
     // An earlier attempt to this peer timed out but is still pending. Keep waiting for its
     // response, because a second copy would only lengthen the Raft log or occupy a read thread.
     if let stream = call.attempts.overdue[peer] {

@@ -204,7 +204,7 @@ struct ReplyReader: Sendable {
     routes.forget(call.options.keyspace, call.keyspace)
     routes.needsMap = true
     let failure = call.keyspaceDropped
-    guard call.mayHaveWritten || call.work.isWatch else {
+    guard call.mayHaveWritten || call.work.isPoll else {
       call.lastFailure = failure
       call.route = .unresolved
       return .backOff(atLeast: .zero)

@@ -164,8 +164,8 @@ struct RetryPolicy: Sendable {
     }
     // A denial explains more than the redirects that follow it.
     if call.round.denials == 0 || failure.isDenial { call.lastFailure = failure }
-    if call.work.isWatch, failure.reason == .unknownKeyspace { cluster.routes.needsMap = true }
-    if !isDefinite || call.work.isWatch, !call.mayResend { return .fail(failure) }
+    if call.work.isPoll, failure.reason == .unknownKeyspace { cluster.routes.needsMap = true }
+    if !isDefinite || call.work.isPoll, !call.mayResend { return .fail(failure) }
     // No other node can take the place of a holder.
     if call.holder != nil, failure.code != .resourceExhausted { return .fail(failure) }
     if failure.isDenial {

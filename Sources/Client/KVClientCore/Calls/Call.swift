@@ -62,7 +62,12 @@ enum Work: Sendable {
     }
   }
 
-  var isWatch: Bool { if case .watch = self { true } else { false } }
+  /// Whether the node holds the request until it has a change or a task.
+  var isPoll: Bool {
+    if case .routed(let request, _) = self { return request.isPoll }
+    return if case .watch = self { true } else { false }
+  }
+
   var isRouted: Bool { if case .routed = self { true } else { false } }
 
   /// Whether an unanswered request is worth a CANCEL. A parked poll counts against the node's limit
@@ -71,6 +76,7 @@ enum Work: Sendable {
     switch self {
     case .watch, .gets, .page, .readTransaction, .history(_, writes: false): true
     case .history(let request, writes: true): request.scans
+    case .routed(let request, _): request.isPoll
     default: false
     }
   }
@@ -426,7 +432,7 @@ struct Call: Sendable {
   /// keyspace does not deduplicate retries, so a resent write would be a separate write with a
   /// later version.
   var mayResend: Bool {
-    work.isMutation ? mode == .cp && options.retriesUnknown : !work.isWatch
+    work.isMutation ? mode == .cp && options.retriesUnknown : !work.isPoll
   }
 
   /// Whether an attempt may have changed data.

@@ -37,6 +37,8 @@ struct RoutedRequest: Sendable {
   }
   var isSlow: Bool { if case .admin(let call) = content { call.descriptor.isSlow } else { false } }
 
+  var isPoll: Bool { if case .admin(.tasks) = content { true } else { false } }
+
   /// Returns an error message if keyspaces of this mode do not support the request.
   func problem(in mode: KeyspaceMode) -> String? {
     switch content {

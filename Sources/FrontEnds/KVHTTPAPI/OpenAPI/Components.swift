@@ -154,6 +154,7 @@ enum Components {
   ])
   .described("An object or an array is stored as compact JSON.")
   private static let mutation = Schema.named("SagaOperation")
+  private static let names: Schema = .array(.keyspaceName)
 
   private static let sagas: Schema.Fields = [
     "SagaStart": .object(
@@ -171,17 +172,25 @@ enum Components {
       ["name": .key],
       optional: [
         "put": mutation, "cas": mutation, "append": mutation, "delete": mutation, "add": mutation,
-        "check": mutation, "lock": .boolean, "pivot": .boolean, "timeout_ms": integer,
+        "check": mutation,
+        "task": .object(
+          ["queue": .keyspaceName],
+          optional: ["keyspace": .string, "input": value, "results": names]),
+        "signal": .object([:], optional: ["keyspace": .string, "results": names]), "lock": .boolean,
+        "pivot": .boolean, "timeout_ms": integer,
         "retry": .object(["times": integer], optional: ["pause_ms": integer]),
-        "compensate": .object(
-          [:],
-          optional: [
-            "put": mutation, "cas": mutation, "append": mutation, "delete": mutation,
-            "add": mutation,
-          ]
-        ).withOneField,
+        "compensate": .either([
+          .choice(["none"]),
+          .object(
+            [:],
+            optional: [
+              "put": mutation, "cas": mutation, "append": mutation, "delete": mutation,
+              "add": mutation, "task": .object(["queue": .keyspaceName]),
+            ]
+          ).withOneField,
+        ]),
       ]
-    ).described("It has exactly one of put, cas, append, delete, add and check."),
+    ).described("It has exactly one of put, cas, append, delete, add, check, task and signal."),
     "SagaOperation": .object(
       [:],
       optional: [
@@ -189,6 +198,7 @@ enum Components {
         "if_absent": .boolean, "if_present": .boolean, "if_version": scalar, "minimum": integer,
         "maximum": integer, "ttl_ms": integer.described("The time to live of a put or cas."),
         "ttl": scalar,
+        "context": Schema.string.described("For a delete of siblings, that of a read."),
       ]
     ).described(
       "A step's operation has keyspace and key. A compensation has neither, and cannot have "
@@ -204,12 +214,32 @@ enum Components {
         "steps": .array(
           .object(
             ["name": .string, "state": .string],
-            optional: ["left_in_place": .boolean, "out_of_bounds": .boolean])),
+            optional: [
+              "left_in_place": .boolean, "out_of_bounds": .boolean, "result": .named("TaskResult"),
+            ])),
       ],
       optional: [
         "reason": .string, "ended_ms": integer, "purged": .boolean, "existed": .boolean,
+        "waiting": .object(
+          ["for": .choice(["task", "signal", "pause"]), "step": .string, "since_ms": integer],
+          optional: [
+            "queue": .string, "deadline_ms": integer, "claims": integer,
+            "claimed_until_ms": integer,
+            "last_error": .string, "cancelled": .boolean,
+          ]),
       ]),
     "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
+    "Task": .object(
+      [
+        "token": .string, "key": Schema.string.described("The idempotency key."), "saga": .string,
+        "step": .string, "attempt": integer, "input": value,
+      ],
+      optional: [
+        "undoes": Schema.string.described("For a compensation, the key of the task to cancel."),
+        "result": .named("TaskResult"),
+      ]),
+    "TaskResult": Schema.dictionary(.anything).described("At most 8 KiB without whitespace."),
+    "TaskReason": .object([:], optional: ["reason": .string]),
   ]
 
   private static let mode = Schema.choice(["cp", "ap"])

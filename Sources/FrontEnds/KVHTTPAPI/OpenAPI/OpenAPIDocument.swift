@@ -45,9 +45,10 @@ enum OpenAPIDocument {
     case .bytes:
       let value = content("application/octet-stream", nil)
       members.append(.init("requestBody", .object(["content": value])))
-    case .json(let schema, _):
+    case .json(let schema, _, let isOptional):
       let json = content("application/json", schema)
-      members.append(.init("requestBody", .object(["required": .bool(true), "content": json])))
+      members.append(
+        .init("requestBody", .object(["required": .bool(!isOptional), "content": json])))
     }
     let problem = JSON.object(["$ref": .text("#/components/responses/Problem")])
     let replies = route.replies.map { JSON.Member("\($0.status)", response($0)) }

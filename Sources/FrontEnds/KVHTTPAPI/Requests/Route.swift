@@ -7,13 +7,13 @@ internal import KVText
 struct Route: Sendable {
   enum Body {
     case bytes(limit: Int)
-    case json(Schema, limit: Int)
+    case json(Schema, limit: Int, isOptional: Bool = false)
 
     static let value = bytes(limit: Limits.valueBytes)
 
     var limit: Int {
       switch self {
-      case .bytes(let limit), .json(_, let limit): limit
+      case .bytes(let limit), .json(_, let limit, _): limit
       }
     }
   }
@@ -112,7 +112,8 @@ struct Route: Sendable {
       throw Problem(
         .malformedRequest, "Content-Encoding is not supported: omit the header", status: 415)
     }
-    guard case .json? = body else { return }
+    guard case .json(_, _, let isOptional)? = body else { return }
+    if isOptional, request.header("content-type") == nil { return }
     let type = request.header("content-type")?.prefix { $0 != ";" && $0 != " " }
     guard type?.lowercased() != "application/json" else { return }
     throw Problem(

@@ -18,10 +18,14 @@ enum SagaRoutes {
     command("resolve", "End a stuck saga as it is") { try await $0.resolveSaga($1, options: $2) },
   ]
 
-  private static let id = Parameter("id", in: .path, .key, "The saga's ID.")
+  static let id = Parameter("id", in: .path, .key, "The saga's ID.")
   private static let stuck = Parameter("stuck", .boolean, "Returns only the page's stuck sagas.")
   private static let resolved = Parameter(
     "resolved", .boolean, "Returns only the page's resolved sagas, or with `stuck` both kinds.")
+
+  private static let waiting = Parameter(
+    "waiting", .boolean,
+    "Returns only the page's waiting sagas, or also those of the other filters.")
 
   private static let start = Route(
     "POST", "/v1/sagas", name: "startSaga", "Start a saga", [.wait, .idempotencyKey],
@@ -113,7 +117,7 @@ enum SagaRoutes {
 
   private static let list = Route(
     "GET", "/v1/sagas", name: "listSagas", "Read one page of the sagas",
-    [.limit, .pageToken, stuck, resolved],
+    [.limit, .pageToken, stuck, resolved, waiting],
     replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))],
     isScan: true
   ) { call in
@@ -122,10 +126,13 @@ enum SagaRoutes {
     var states: [Saga.State] = []
     if try call.arguments.flag(stuck) { states.append(.stuck) }
     if try call.arguments.flag(resolved) { states.append(.resolved) }
+    let waits: Bool = try call.arguments.flag(waiting)
     let outcome = await call.client.perform(.scan(try call.page(of: try call.range())), options)
     guard case .page(let page) = outcome else { throw KVError(outcome) }
     let sagas = try page.records.map { try Client.saga($0.record) }
-      .filter { states.isEmpty || states.contains($0.state) }
+      .filter {
+        states.isEmpty && !waits || states.contains($0.state) || waits && $0.waiting != nil
+      }
     let next = page.next.map { JSON.text($0.hexadecimal) } ?? .null
     return HTTPResponse(json: .object(["sagas": .array(sagas.map { $0.json() }), "next": next]))
   }
@@ -155,7 +162,7 @@ enum SagaRoutes {
     }
   }
 
-  private static func sagaID(_ parameter: Parameter, _ call: Call) throws(Problem) -> String? {
+  static func sagaID(_ parameter: Parameter, _ call: Call) throws(Problem) -> String? {
     try call.arguments.value(parameter, expected: "1 to \(Limits.sagaIDBytes) bytes of text") {
       (1...Limits.sagaIDBytes).contains($0.utf8.count) ? $0 : nil
     }

@@ -67,6 +67,7 @@ package import KVBase
 ///   u64        discarded    writes, since the start
 ///   u64        generation   changes when a write is acknowledged as held
 ///   list(u32)  unconfirmed  the nodes for which an opening holder waits
+/// list   queues             each a block with a `QueueReport`; omitted in protocol 11
 /// ```
 package struct NodeReport: Hashable, Sendable {
   package struct Group: Hashable, Sendable {
@@ -158,6 +159,7 @@ package struct NodeReport: Hashable, Sendable {
   package var replicas: ReplicaReport
   /// The stuck sagas of the partitions that the node leads.
   package var stuckSagas: UInt32 = 0
+  package var queues: [QueueReport] = []
   /// `nil` if the node is not a holder and has nothing to report.
   package var holder: HolderReport?
   /// The oldest one in the partitions that the node leads.
@@ -226,6 +228,7 @@ package struct NodeReport: Hashable, Sendable {
     writer.append(timers.electionMilliseconds)
     writer.append(optionalBlock: transaction, layout) { $0.encode(into: &$1) }
     writer.append(optionalBlock: holder, layout) { $0.encode(into: &$1) }
+    if layout == .extensible { writer.append(blocks: queues, layout) { $0.encode(into: &$1) } }
   }
 
   private static let formatVersion: UInt8 = 10
@@ -268,6 +271,9 @@ package struct NodeReport: Hashable, Sendable {
     holder = try reader.readOptionalBlock(layout) { (reader) throws(WireError) in
       try HolderReport(from: &reader, layout)
     }
+    guard layout == .extensible else { return }
+    queues = try reader.readBlocks(
+      layout, limit: QueueReport.maximumCount, what: "queues", QueueReport.init(from:))
   }
 }
 

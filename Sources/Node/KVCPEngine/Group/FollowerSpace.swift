@@ -200,8 +200,8 @@ extension Command {
     }
   }
 
-  /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
-  /// a put, but only helps the saga to end.
+  /// Whether this is a client's write that can add data. A command, a report or a signal for a saga
+  /// is sent as a put, but only helps the saga to end.
   fileprivate var addsData: Bool {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
     if case .redis(let entry) = body { return entry.addsData }
@@ -220,10 +220,7 @@ extension Command {
     case .delete: return false
     case .add, .append: return true
     case .put(let put):
-      guard keyspace == .sagas, case .command? = try? SagaRequest(decoding: put.value) else {
-        return true
-      }
-      return false
+      return keyspace != .sagas || SagaRequest.isStart(put.value)
     }
   }
 }

@@ -67,7 +67,7 @@ struct WaitingRequest {
     case .readHistory where isProbe(body): (.essential, .transaction)
     case .readTransaction, .readHistory: (.otherRead, .transaction)
     case .redis: (.redis, .transaction)
-    case .watch: (.watch, .watch)
+    case .watch, .tasks: (.watch, .watch)
     case .mutate: classify(command: body)
     default: (.essential, .admin)
     }
@@ -95,8 +95,7 @@ struct WaitingRequest {
     guard let body = (try? Command(decoding: encoded))?.body else { return (.essential, .admin) }
     switch body {
     case .mutate(_, _, .put(let put)):
-      if case .command? = try? SagaRequest(decoding: put.value) { return (.essential, .saga) }
-      return (.write, .saga)
+      return (SagaRequest.isStart(put.value) ? .write : .essential, .saga)
     case .history, .transaction:
       return (body.onlyMaintainsLeases ? .essential : .write, .transaction)
     default: return (.essential, .admin)

@@ -206,6 +206,12 @@ struct RequestRouter: Sendable {
     }
     let write: CPRequest = .write(
       PendingWrite(encoded, body: command.body, arrival: now, timeout: request.deadline))
+    if case .mutate(.sagas, let id, let mutation) = command.body,
+      let version: ClusterVersion = SagaValidation.requiredVersion(of: mutation)
+    {
+      return problem(reaching: version).map(Route.refused)
+        ?? .engine(group(of: id, in: .sagas), write, needs: version)
+    }
     if let target { return .engine(group(of: target.key, in: target.keyspace), write) }
     switch command.body {
     case .transaction(let transaction):
@@ -381,6 +387,7 @@ struct RequestRouter: Sendable {
     case .verify: routeVerification(of: request.group)
     case .backup(let backup): route(backup, request, now: now)
     case .restore(let step): RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
+    case .tasks(let poll): problem(withKeyspace: poll.queue.keyspace).map(Route.refused) ?? .node
     default: .node
     }
   }

@@ -1,11 +1,19 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVNodeContract
 internal import KVSaga
 internal import KVWire
 
 /// Validates a saga request, which is a put into the sagas keyspace with the saga's ID as the key.
 enum SagaValidation {
+  /// Returns the cluster version that a valid request needs, if it is not the oldest.
+  static func requiredVersion(of mutation: KeyMutation) -> ClusterVersion? {
+    guard case .put(let put) = mutation else { return nil }
+    if SagaRequest.split(put.value).user != nil { return .sixth }
+    return (try? SagaRequest(decoding: put.value))?.needsStages == true ? .sixth : nil
+  }
+
   static func problem(
     with id: Bytes, _ mutation: KeyMutation, _ map: ClusterMap,
     _ keyspaceProblem: (KeyspaceID) -> Failure?
@@ -30,6 +38,7 @@ enum SagaValidation {
         return Refusals.malformed("saga steps cannot use the internal keyspace that stores sagas")
       }
       if let failure = keyspaceProblem(step.keyspace) { return failure }
+      if step.outside != nil { continue }
       let keyspace = map.keyspace(step.keyspace)
       guard (keyspace?.mode == .ap) == step.isAP else {
         return Refusals.wrongMode(
@@ -39,8 +48,16 @@ enum SagaValidation {
       if keyspace?.hasHistory == true {
         return Refusals.wrongMode("saga steps cannot use a history keyspace: use a transaction")
       }
-      if keyspace?.keepsSiblings == true {
-        return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
+      guard (keyspace?.keepsSiblings == true) == (step.context != nil) else {
+        return Refusals.wrongMode(
+          "a saga step needs a context if its keyspace keeps siblings, and otherwise must have none"
+        )
+      }
+      if let context: Bytes = step.context,
+        (try? VersionContext(decoding: context, for: KeyName(step.keyspace, step.key))) == nil
+      {
+        return Refusals.malformed(
+          "invalid context in step '\(step.name)': it was not returned by a read of this key")
       }
     }
     return plan.problem.map { Refusals.malformed("step \($0.step + 1) \($0.text)") }

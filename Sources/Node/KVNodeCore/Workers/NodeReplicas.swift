@@ -44,6 +44,7 @@ struct NodeReplicas {
     others.reduce(turn.receiveBudget.receivedBytes) { $0 + $1.receivedBytes }
   }
 
+  var ledGroups: [GroupID] { groups.filter { $0.role == .leader }.map(\.group) }
   var groups: [NodeReport.Group] {
     guard !others.isEmpty else { return own.groupReports }
     return (own.groupReports + others.flatMap(\.groups)).sorted { $0.group < $1.group }

@@ -220,7 +220,8 @@ struct NodeMetrics: Sendable {
   private func writeSagas(to writer: inout MetricsWriter) {
     let cp = core.cp
     writer.single(
-      "sagas_running", .gauge, "Sagas that this node coordinates and that are not stuck.",
+      "sagas_running", .gauge,
+      "Sagas that this node coordinates and that are neither stuck nor waiting.",
       cp.runningSagas)
     writer.single("sagas_stuck", .gauge, "Sagas that need an operator.", cp.stuckSagas)
     writer.begin("sagas_ended_total", .counter, "Sagas that ended with this node as coordinator.")
@@ -230,6 +231,28 @@ struct NodeMetrics: Sendable {
     writer.single(
       "sagas_out_of_bounds_total", .counter,
       "Ended sagas in which a compensation broke the bounds of its step.", cp.outOfBoundsSagas)
+    func write(_ name: String, _ help: String, _ value: (QueueReport) -> Double?) {
+      writer.begin(name, .gauge, help)
+      for queue in report.queues {
+        guard let number: Double = value(queue) else { continue }
+        let id: KeyspaceID = queue.queue.keyspace
+        writer.sample(
+          number,
+          [
+            ("kind", "\(queue.queue.kind)"),
+            ("keyspace", core.map.keyspace(id)?.name ?? "#\(id.rawValue)"),
+            ("name", String(decoding: queue.queue.name.array, as: UTF8.self)),
+          ])
+      }
+    }
+    write("sagas_waiting", "Sagas that this node coordinates and that wait.") { Double($0.count) }
+    write("sagas_oldest_wait_seconds", "The longest wait for a claim or a signal.") {
+      Self.seconds($0.oldestMilliseconds ?? 0)
+    }
+    write("tasks_unpolled_seconds", "The time since a worker last polled this node.") {
+      $0.queue.kind == .task
+        ? Self.seconds($0.unpolledMilliseconds ?? report.uptimeMilliseconds) : nil
+    }
   }
 
   private func writeMoves(to writer: inout MetricsWriter) {

@@ -245,7 +245,7 @@ struct BatchApplier {
       if isOfSaga {
         state.sagas.advance(
           to: SagaTime(wallMilliseconds: entry.wallMilliseconds, elapsedMilliseconds: elapsed),
-          version: state.progress.version)
+          version: state.progress.version, versionBase: state.progress.versionBase)
       }
     }
     state.progress.index = entry.index
@@ -310,7 +310,7 @@ struct BatchApplier {
       decoded.isImported
       ? SessionUse.imported(stamp)
       : SessionUse(
-        stamp: stamp, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
+        stamp: stamp, fingerprint: decoded.fingerprint(ofEncoded: entry.payload),
         index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     switch state.sessions.admit(use) {
     case .respond(let result):

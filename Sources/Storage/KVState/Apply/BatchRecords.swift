@@ -146,9 +146,11 @@ struct BatchRecords {
       var record = change.value.map { Record(version: state.progress.recordVersion, value: $0) }
       record?.deadline = change.deadline
       store(record, change.keyspace, change.key, of: state.key)
-      guard change.keyspace == .sagaArchive else { continue }
+      guard change.isReadBack else { continue }
       reader.writes.note(state.group, change.keyspace, change.key, record)
-      reschedule(KeyName(change.keyspace, change.key), from: 0, to: change.deadline, of: &state)
+      reschedule(
+        KeyName(change.keyspace, change.key), from: change.oldDeadline, to: change.deadline,
+        of: &state)
     }
   }
 
@@ -239,6 +241,7 @@ struct BatchRecords {
         state.sagas.written(keyspace, key, isAddition: slot.write == .addition, at: version)
       }
     }
+    if let sweep = effects.sagas?.value { state.sagas.commit(sweep, at: version) }
     writeSagas(of: &state)
     for keys in effects.contested { state.transactions.events.append(.contested(keys)) }
     for row in effects.staleRows { store(nil, .deadlines, row.encoded, of: state.key) }

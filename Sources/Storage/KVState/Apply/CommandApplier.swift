@@ -300,12 +300,14 @@ struct CommandApplier {
     guard case .put(let put) = mutation,
       let request = try? SagaRequest(decoding: put.value.detached())
     else { throw .damaged("entry \(index) of \(state.group) is not a valid saga request") }
-    let group: GroupID = state.group
-    let receipt: SagaReceipt? = try prepared?.record.map { (row) throws(StorageError) in
-      try SagaArchive.receipt(row, of: name, in: group)
+    var stored = SagaCoordinator.Stored()
+    if let row: Record = prepared?.record, prepared?.isReceipt == true {
+      stored.receipt = try SagaArchive.receipt(row, of: name, in: state.group)
+    } else if let row: Record = prepared?.record {
+      stored.record = try ParkedSagas.saga(row, of: name, in: state.group)
     }
     let result = state.sagas.request(
-      name, request, receipt: receipt, at: index,
+      name, request, by: SagaRequest.split(put.value).user?.detached(), stored: stored, at: index,
       milliseconds: state.progress.logTimeMilliseconds, version: state.progress.version)
     records.writeSagas(of: &state)
     return result

@@ -47,13 +47,32 @@ struct DecodedEntry {
     }
   }
 
-  /// The record that a mutation or a saga message depends on, or the receipt of a saga.
+  /// The record that a mutation or a saga message depends on.
   var recordNeeded: KeyName? {
     if case .message(let message, _)? = saga {
       return KeyName(message.operation.keyspace, message.operation.key)
     }
-    guard case .mutate(let keyspace, let key, _) = command.body, !isBlindPut else { return nil }
-    return KeyName(keyspace == .sagas ? .sagaArchive : keyspace, key)
+    guard case .mutate(let keyspace, let key, _) = command.body, !isBlindPut, keyspace != .sagas
+    else { return nil }
+    return KeyName(keyspace, key)
+  }
+
+  /// The rows that a request to a saga's coordinator depends on. At most one of them exists.
+  func sagaRows(in state: GroupState) -> [KeyName] {
+    guard case .mutate(.sagas, let id, .put(let put)) = command.body else { return [] }
+    let isStart: Bool = SagaRequest.isStart(put.value)
+    let keyspaces: [KeyspaceID] = state.sagas.keyspaces(
+      of: id, isStart: isStart, mayHaveReceipts: state.deadlines.mayHaveReceipts)
+    return keyspaces.map { KeyName($0, id) }
+  }
+
+  /// A retry must match its first attempt, even if only one of their nodes has added the user.
+  func fingerprint(ofEncoded encoded: Bytes) -> UInt64 {
+    guard case .mutate(.sagas, let id, .put(let put)) = command.body,
+      case (let request, .some) = SagaRequest.split(put.value)
+    else { return Command.fingerprint(ofEncoded: encoded) }
+    let sent: CommandBody = .mutate(keyspace: .sagas, key: id, .put(value: request))
+    return Command.fingerprint(ofEncoded: sent.encoded())
   }
 
   /// The records that the command names, which are worth reading in advance.
@@ -64,7 +83,7 @@ struct DecodedEntry {
         .map { KeyName(entry.keyspace, $0.name) }
     }
     guard let transaction = command.body.localTransaction else {
-      return recordNeeded.map { [$0] } ?? []
+      return recordNeeded.map { [$0] } ?? sagaRows(in: state)
     }
     let keyspace = transaction.keyspace
     var names: [KeyName] = []
@@ -104,8 +123,10 @@ struct PreparedEntry {
     case evaluation(EntryEvaluation)
   }
 
-  /// The value of `DecodedEntry.recordNeeded`, after `effects`.
+  /// The value of `DecodedEntry.recordNeeded` after `effects`, or of one of its `sagaRows`.
   var record: Record?
+  /// Whether `record` is a saga's receipt.
+  var isReceipt: Bool = false
   /// The effects of a transaction or an expiry entry. For a mutation or a saga message, the expiry
   /// of its overdue record.
   var effects: EntryEffects?
@@ -136,9 +157,17 @@ struct PreparedEntry {
     return TwoPhaseEvaluation(decoded.command.body, at: version, state.transactions, in: own)
   }
 
-  private static func mayExist(_ name: KeyName, in state: GroupState) -> Bool {
-    if name.keyspace == .sagaArchive { return state.deadlines.mayHaveReceipts }
-    return !state.isDropped(name.keyspace)
+  private static func reading(
+    sagaRows names: [KeyName], of key: StateKey, _ records: LookedUpRecords,
+    with reader: inout BatchReader, _ store: some StateStore, tier: ReadTier
+  ) throws(StorageError) -> PreparedEntry? {
+    for name in names {
+      guard
+        let found = try reader.record(name.keyspace, name.key, of: key, records, store, tier: tier)
+      else { return PreparedEntry(obstacle: .records) }
+      if let found { return PreparedEntry(record: found, isReceipt: name.keyspace == .sagaArchive) }
+    }
+    return nil
   }
 
   /// Returns `nil` if the entry at `position` reads nothing.
@@ -151,7 +180,8 @@ struct PreparedEntry {
       elapsed: state.progress.elapsedMilliseconds(at: entry), wall: entry.wallMilliseconds)
     var prepared = PreparedEntry()
     let work: EntryEvaluation.Work
-    let keyspace: KeyspaceID?
+    var keyspace: KeyspaceID?
+    let records: LookedUpRecords = reader.requests[position.request].records
     switch decoded.command.body {
     case .transaction(let transaction):
       if let refusal = refusal(of: transaction, by: state) {
@@ -172,10 +202,8 @@ struct PreparedEntry {
     case .expireDue, .sweep:
       let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
       work = .expireDue(queues, state.histories)
-      keyspace = nil
     case .expireDueWithHistory:
       work = .expireDue(state.activeDeadlines, state.histories)
-      keyspace = nil
     case .history(let id, let request):
       // The result of a read can differ between replicas.
       guard !request.isReadOnly else { return nil }
@@ -184,17 +212,18 @@ struct PreparedEntry {
       }
       work = .history(request, head)
       keyspace = id
+    case .mutate(.sagas, _, _):
+      let rows = decoded.sagaRows(in: state)
+      return try reading(sagaRows: rows, of: state.key, records, with: &reader, store, tier: tier)
     default:
-      guard let name = decoded.recordNeeded, mayExist(name, in: state) else { return nil }
-      let records = reader.requests[position.request].records
-      guard
-        let found = try reader.record(
-          name.keyspace, name.key, of: state.key, records, store, tier: tier)
-      else { return PreparedEntry(obstacle: .records) }
+      guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
+      let read = try reader.record(
+        name.keyspace, name.key, of: state.key, records, store, tier: tier)
+      guard let found = read else { return PreparedEntry(obstacle: .records) }
       prepared.record = found
       // A record with a lease has the deadline 0, so its lease is always checked.
       guard let found, found.canExpire, found.deadline.isDue(at: now),
-        state.progress.transactionRefusal == nil, name.keyspace != .sagaArchive
+        state.progress.transactionRefusal == nil
       else { return prepared }
       work = .expire(name.keyspace, keys: [name.key])
       keyspace = name.keyspace
@@ -262,7 +291,15 @@ extension EntryContext {
     if state.progress.version.rules.appliesLargeWrites {
       context.largeWrites = state.largeWriteLimits
     }
-    if keyspace == nil { context.parts = state.transactions.parts }
+    if keyspace == nil {
+      context.parts = state.transactions.parts
+      // The bound of the timers outlasts the last parked saga, until a sweep removes it.
+      if state.sagas.hasParked
+        || state.deadlines.bounds.contains(where: { $0.first.queue.kind == .sagaTimer })
+      {
+        context.sagas = .stored(state.sagas.sweep)
+      }
+    }
     if case .redis = body { context.hasLimits = false }
     if !context.hasLimits || !state.databases.isEmpty { context.databases = state.databases }
     guard let keyspace else { return context }

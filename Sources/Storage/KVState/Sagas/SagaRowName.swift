@@ -1,4 +1,5 @@
 package import KVBase
+package import KVCommand
 internal import KVSaga
 
 /// Builds the record keys of the internal keyspace `sagaState`, which holds a group's saga
@@ -10,6 +11,8 @@ internal import KVSaga
 /// - 3, a watermark: u32 coordinator group
 /// - 4, the creation time up to which unknown saga IDs are rejected: no fields
 /// - 8, the elapsed time at which a saga ended: the saga ID
+/// - 9, the length of a queue: the `SagaQueue`
+/// - 10, the user who started an unfinished saga whose record has no such field: the saga ID
 package enum SagaRowName {
   package enum Kind: UInt8 {
     case key = 1
@@ -17,6 +20,8 @@ package enum SagaRowName {
     case watermark = 3
     case cutoff = 4
     case endTime = 8
+    case queue = 9
+    case starter = 10
   }
 
   /// The key under which the sagas' write intents on a user key are stored.
@@ -37,11 +42,18 @@ package enum SagaRowName {
     return writer.take()
   }
 
-  /// The key under which a coordinator stores the elapsed time at which a saga ended.
-  static func ofEndTime(_ saga: SagaID) -> Bytes {
+  /// The key under which a coordinator stores a saga's `endTime` or `starter`.
+  static func of(_ kind: Kind, _ saga: SagaID) -> Bytes {
     var writer = ByteWriter()
-    writer.append(Kind.endTime.rawValue)
+    writer.append(kind.rawValue)
     writer.append(raw: saga.name)
+    return writer.take()
+  }
+
+  package static func of(_ queue: SagaQueue) -> Bytes {
+    var writer = ByteWriter()
+    writer.append(Kind.queue.rawValue)
+    queue.encode(into: &writer)
     return writer.take()
   }
 

@@ -9,14 +9,17 @@ internal import KVSaga
 /// to the store, in the same batch as the log entry that caused it. The changes go to internal
 /// keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by clients.
 /// `SagaRowName` describes the keys of `sagaState`, and `SagaArchive` those of `sagaArchive`.
+/// The records of waiting sagas are only in the store (`ParkedSagas`, `SagaQueues`).
 struct SagaTable {
   /// A record to write, or to delete if `value` is `nil`.
   struct Change {
     var keyspace: KeyspaceID
     var key: Bytes
     var value: Bytes?
-    /// Only a receipt has one.
+    /// Whether a later entry may read the row. Only such a row can have deadlines.
+    var isReadBack: Bool = false
     var deadline: ExpiryDeadline = 0
+    var oldDeadline: ExpiryDeadline = 0
   }
 
   private let limits: ReplicaLimits
@@ -26,6 +29,7 @@ struct SagaTable {
   private(set) var locks: SagaLocks = SagaLocks()
   private var steps = SagaStepRows()
   private var watermarks = SagaWatermarks()
+  private var queues: SagaQueues
   /// Total bytes of the values that are pending under locks.
   private var pendingBytes = 0
   private var changes: [Change] = []
@@ -36,6 +40,7 @@ struct SagaTable {
 
   init(_ group: GroupID, _ limits: ReplicaLimits) {
     self.limits = limits
+    queues = SagaQueues(headLimit: limits.sagaQueueRows)
     coordinator = SagaCoordinator(group, liveLimit: limits.liveSagas, limits: limits)
   }
 
@@ -44,6 +49,9 @@ struct SagaTable {
   var inProgress: String? {
     if let record = coordinator.live.first {
       return "saga '\(record.id)' has not ended: attempt \(record.runs), state \(record.state)"
+    }
+    if let head: QueueHead = queues.first {
+      return "\(head.count) sagas wait for the \(head.queue.kind) '\(head.queue.name.string)'"
     }
     return keys.first.map { "key \($0.key.key) still has saga state: \($0.value)" }
   }
@@ -136,7 +144,7 @@ struct SagaTable {
       body = .end(isFinal: isFinal)
     case .release: if !hasEnded { participant.end(run, of: message.saga, isFinal: false) }
     // These messages are never written to a Raft log.
-    case .version, .write: return record
+    case .version, .write, .deleteSiblings: return record
     }
     if !hasEnded {
       set(isDropped || participant.key.isEmpty ? nil : participant.key, at: target)
@@ -197,43 +205,68 @@ struct SagaTable {
 
   // MARK: Coordinator
 
-  mutating func advance(to time: SagaTime, version: ClusterVersion) {
+  mutating func advance(to time: SagaTime, version: ClusterVersion, versionBase: UInt64) {
     coordinator.time = time
     coordinator.version = version
+    coordinator.versionBase = versionBase
   }
 
-  /// Executes a client's request to start a saga, or an operator command for a saga.
+  /// The keyspaces that may have the `SagaCoordinator.Stored` row for a request.
+  func keyspaces(of name: Bytes, isStart: Bool, mayHaveReceipts: Bool) -> [KeyspaceID] {
+    let id = SagaID(createdMilliseconds: 0, name: name)
+    if coordinator.hasEnded(id) { return isStart ? [] : [.sagas] }
+    guard hasParked || mayHaveReceipts, coordinator.record(of: id) == nil else { return [] }
+    return (hasParked ? [.parkedSagas] : []) + (isStart && mayHaveReceipts ? [.sagaArchive] : [])
+  }
+
+  /// Executes a client's request. `user` is the one that the access gate has added.
   mutating func request(
-    _ name: Bytes, _ request: SagaRequest, receipt: SagaReceipt?, at index: LogIndex,
-    milliseconds: UInt64, version: ClusterVersion
+    _ name: Bytes, _ request: SagaRequest, by user: Bytes?, stored: SagaCoordinator.Stored,
+    at index: LogIndex, milliseconds: UInt64, version: ClusterVersion
   ) -> CommandResult {
-    switch request {
-    case .start(let plan):
-      // Reject a creation time that is ahead of the log entry's timestamp. Otherwise the same ID
-      // could start a second saga after the first saga has been purged.
-      guard plan.createdMilliseconds <= milliseconds else {
-        return .sagaAhead(milliseconds: milliseconds)
+    guard case .start(let plan) = request else {
+      if case .command = request, stored.record?.outcome != nil { return .sagaRefused(.unknown) }
+      let (result, record) = coordinator.apply(
+        request, to: SagaID(createdMilliseconds: 0, name: name), stored: stored.record, by: user,
+        at: index, milliseconds: milliseconds)
+      if case .refused = result.conclusion { return result }
+      finish(record, replacing: stored.record, at: index, milliseconds: milliseconds)
+      return result
+    }
+    // Reject a creation time that is ahead of the log entry's timestamp. Otherwise the same ID
+    // could start a second saga after the first saga has been purged.
+    guard plan.createdMilliseconds <= milliseconds else {
+      return .sagaAhead(milliseconds: milliseconds)
+    }
+    let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
+    let start = coordinator.start(
+      id, title: plan.title, digest: plan.digest, plan.steps, by: user ?? Bytes(), at: index,
+      milliseconds: milliseconds, version: version, stored: stored,
+      hasRoomToPark: hasRoomToPark(plan))
+    purgeEnded(at: milliseconds)
+    switch start {
+    case .started(let record):
+      note(record, replacing: nil, isNew: true)
+      if record.hasStarterRow {
+        change(SagaRowName.of(.starter, id)) { $0.append(raw: record.starter) }
       }
-      let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
-      let start = coordinator.start(
-        id, title: plan.title, digest: plan.digest, plan.steps, at: index,
-        milliseconds: milliseconds, version: version, receipt: receipt)
-      purgeEnded(at: milliseconds)
-      switch start {
-      case .started:
-        if let record = coordinator.record(of: id) { note(record) }
-        return .written(version: index)
-      case .known(let first): return .written(version: first)
-      case .differentPlan: return .sagaRefused(.otherBody)
-      case .expired: return .sagaRefused(.expired)
-      case .tooMany: return .sagaRefused(.tooMany)
-      }
-    case .command(let command):
-      let id = SagaID(createdMilliseconds: 0, name: name)
-      guard let record = coordinator.record(of: id) else { return .sagaRefused(.unknown) }
-      if let refusal = record.refusal(of: command) { return .sagaRefused(refusal) }
-      change(id, run: nil, at: index, milliseconds: milliseconds) { $0.execute(command) }
       return .written(version: index)
+    case .known(let first): return .written(version: first)
+    case .differentPlan: return .sagaRefused(.otherBody)
+    case .expired: return .sagaRefused(.expired)
+    case .tooMany: return .sagaRefused(.tooMany)
+    case .tooManyWaiting: return .sagaRefused(.tooManyWaiting)
+    }
+  }
+
+  /// A saga that has started is always parked, so these limits can be exceeded.
+  private func hasRoomToPark(_ plan: SagaPlan) -> Bool {
+    guard queues.total >= limits.parkedSagas || queues.count >= limits.sagaQueues else {
+      return true
+    }
+    return plan.steps.allSatisfy {
+      $0.outside == nil
+        || queues.total < limits.parkedSagas && queues.length(of: $0.queue(isUndo: false)) > 0
     }
   }
 
@@ -256,15 +289,23 @@ struct SagaTable {
     _ id: SagaID, run: SagaRun?, at index: LogIndex, milliseconds: UInt64,
     _ body: (inout SagaRecord) -> Void
   ) {
-    var record = coordinator.apply(id, run: run, at: index, milliseconds: milliseconds, body)
-    if coordinator.time != nil, let responses = record.map({ releaseOwnKeys(of: $0) }),
+    let record = coordinator.apply(id, run: run, at: index, milliseconds: milliseconds, body)
+    finish(record, replacing: nil, at: index, milliseconds: milliseconds)
+  }
+
+  /// Ends an entry that has changed a saga to `changed`, if any.
+  private mutating func finish(
+    _ changed: SagaRecord?, replacing parked: SagaRecord?, at index: LogIndex, milliseconds: UInt64
+  ) {
+    var record: SagaRecord? = changed
+    if coordinator.time != nil, let changed, case let responses = releaseOwnKeys(of: changed),
       !responses.isEmpty
     {
-      record = coordinator.apply(id, run: record?.run, at: index, milliseconds: milliseconds) {
-        for response in responses { $0.apply(response) }
-      }
+      record = coordinator.apply(
+        changed.id, run: changed.run, at: index, milliseconds: milliseconds
+      ) { for response in responses { $0.apply(response) } }
     }
-    if let record { note(record) }
+    if let record { note(record, replacing: parked) }
     purgeEnded(at: milliseconds)
   }
 
@@ -272,7 +313,7 @@ struct SagaTable {
   private mutating func releaseOwnKeys(of record: SagaRecord) -> [SagaResponse] {
     guard case .ending(let ending) = record.state else { return [] }
     let run = record.run
-    let isFinal = ending.outcome != nil
+    let isFinal = ending.isFinal
     var responses: [SagaResponse] = []
     for number in ending.keys {
       let first = record.operations[number]
@@ -290,15 +331,71 @@ struct SagaTable {
     return responses
   }
 
-  /// Stores and reports the changed record of a saga that this group coordinates.
-  private mutating func note(_ record: SagaRecord) {
-    var writer = ByteWriter()
-    record.encode(into: &writer)
-    changes.append(Change(keyspace: .sagas, key: record.id.name, value: writer.take()))
+  /// Stores and reports the changed record of a saga that this group coordinates. `parked` is its
+  /// previous record, if the saga was parked.
+  private mutating func note(
+    _ record: SagaRecord, replacing parked: SagaRecord?, isNew: Bool = false
+  ) {
+    let id: Bytes = record.id.name
+    if record.isParked || parked != nil {
+      changes.append(
+        Change(
+          keyspace: .parkedSagas, key: id, value: record.isParked ? record.encoded : nil,
+          isReadBack: true, deadline: ExpiryDeadline(record.isParked ? record.wait?.timer ?? 0 : 0),
+          oldDeadline: ExpiryDeadline(parked?.wait?.timer ?? 0)))
+      move(from: parked, to: record.isParked ? record : nil)
+    }
+    if !record.isParked || parked == nil && !isNew {
+      changes.append(
+        Change(
+          keyspace: .sagas, key: id, value: record.isParked ? nil : record.encoded,
+          isReadBack: record.outcome != nil))
+    }
     updates.records.append(record)
     guard record.outcome != nil, let time = coordinator.time else { return }
-    change(SagaRowName.ofEndTime(record.id)) { $0.append(time.elapsedMilliseconds) }
+    change(SagaRowName.of(.endTime, record.id)) { $0.append(time.elapsedMilliseconds) }
+    if record.hasStarterRow {
+      changes.append(Change(keyspace: .sagaState, key: SagaRowName.of(.starter, record.id)))
+    }
   }
+
+  // MARK: Parked sagas
+
+  var hasParked: Bool { queues.total > 0 }
+  var defersTimers: Bool { hasParked && coordinator.timerRoom == 0 }
+  var needsRefill: Bool { hasParked && queues.needsRefill }
+
+  var sweep: SagaSweep { SagaSweep(room: coordinator.timerRoom, refills: queues.refills) }
+
+  mutating func commit(_ sweep: SagaSweep, at index: LogIndex) {
+    for refill in sweep.refills { queues.add(refill) }
+    for parked in sweep.due { note(coordinator.wake(parked, at: index), replacing: parked) }
+  }
+
+  /// Moves a saga from one place in a queue to another.
+  private mutating func move(from old: SagaRecord?, to new: SagaRecord?) {
+    let source: SagaQueue? = old?.queue
+    let target: SagaQueue? = new?.queue
+    if let old, let source {
+      queues.remove(QueuePlace(old), from: source)
+      changes.append(Change(keyspace: .sagaQueues, key: QueuePlace(old).key(in: source)))
+    }
+    if let new, let target {
+      queues.insert(QueuePlace(new), into: target)
+      changes.append(
+        Change(keyspace: .sagaQueues, key: QueuePlace(new).key(in: target), value: Bytes()))
+    }
+    for case let queue? in [source, target] where source != target {
+      let length = UInt64(queues.length(of: queue))
+      guard length > 0 else {
+        changes.append(Change(keyspace: .sagaState, key: SagaRowName.of(queue)))
+        continue
+      }
+      change(SagaRowName.of(queue)) { $0.append(length) }
+    }
+  }
+
+  // MARK: Ended sagas
 
   private mutating func purgeEnded(at milliseconds: UInt64) {
     let purged = coordinator.purge(at: milliseconds)
@@ -306,13 +403,13 @@ struct SagaTable {
     for ended in purged {
       let id: SagaID = ended.saga.id
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
-      changes.append(Change(keyspace: .sagaState, key: SagaRowName.ofEndTime(id), value: nil))
+      changes.append(Change(keyspace: .sagaState, key: SagaRowName.of(.endTime, id), value: nil))
       guard coordinator.version >= .sixth, let until: UInt64 = ended.knownUntil,
         let receipt = SagaReceipt(ended.saga), !StateFault.receiptOmitted.isPlanted
       else { continue }
       changes.append(
         Change(
-          keyspace: .sagaArchive, key: id.name, value: receipt.encoded,
+          keyspace: .sagaArchive, key: id.name, value: receipt.encoded, isReadBack: true,
           deadline: ExpiryDeadline(until)))
     }
     change(Bytes([SagaRowName.Kind.cutoff.rawValue])) { $0.append(cutoff) }
@@ -348,6 +445,9 @@ struct SagaTable {
       updates.trackedCoordinators = steps.coordinators
       steps.haveCoordinatorsChanged = false
     }
+    if updates.isFullState || queues.hasChanges {
+      updates.queues = queues.takeChanges(includingAll: updates.isFullState)
+    }
     guard !updates.isEmpty else { return nil }
     defer { updates = SagaUpdates() }
     return updates
@@ -358,7 +458,7 @@ struct SagaTable {
 
 extension SagaTable {
   /// Whether no unfinished saga has its record or a key in this group.
-  var isIdle: Bool { coordinator.live.isEmpty && keys.isEmpty }
+  var isIdle: Bool { coordinator.live.isEmpty && keys.isEmpty && !hasParked }
 
   /// Adopts the rows of a backup, and reports them like the first entry of a term.
   mutating func replace(by rows: [BackupPage.Row], dropped: KeyspaceIDSet) throws(StorageError) {
@@ -373,6 +473,7 @@ extension SagaTable {
     var live: [SagaRecord] = []
     var ended: [(at: LogIndex, saga: EndedSaga)] = []
     var cutoff: UInt64?
+    var starters: [Bytes: Bytes] = [:]
     for row in rows where row.keyspace == .sagas {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
@@ -388,19 +489,20 @@ extension SagaTable {
     for row in rows where row.keyspace == .sagaState {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
-        try restore(row.key, stored.value.detached(), cutoff: &cutoff)
+        try restore(row.key, stored.value.detached(), cutoff: &cutoff, starters: &starters)
       } catch {
         throw .damaged("cannot decode the saga state of \(group): \(error)")
       }
     }
     steps.haveCoordinatorsChanged = false
+    for at in live.indices { live[at].starter = starters[live[at].id.name] ?? live[at].starter }
     // A saga's record is last written when the saga ends, so version order is completion order.
     coordinator.restore(
       live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), cutoffMilliseconds: cutoff)
   }
 
   private mutating func restore(
-    _ name: Bytes, _ value: Bytes, cutoff: inout UInt64?
+    _ name: Bytes, _ value: Bytes, cutoff: inout UInt64?, starters: inout [Bytes: Bytes]
   ) throws(WireError) {
     var name = ByteReader(name)
     var reader = ByteReader(value)
@@ -424,8 +526,18 @@ extension SagaTable {
       _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)
     case .endTime: coordinator.restoreEnd(of: name.readRest(), at: try reader.read(UInt64.self))
     case .cutoff: cutoff = try reader.read(UInt64.self)
+    case .starter: starters[name.readRest()] = reader.readRest()
+    case .queue:
+      let length: UInt64 = try reader.read()
+      guard (1..<1 << 40).contains(length) else { throw .invalid("length of a queue") }
+      queues.load(try SagaQueue(from: &name), count: Int(length))
     case nil: throw .unknownValue(what: "saga state", value: UInt64(raw))
     }
     try reader.finish()
   }
+}
+
+extension SagaRecord {
+  /// Whether the starter needs a row of its own, because older clients could not read it here.
+  fileprivate var hasStarterRow: Bool { !isStaged && !starter.isEmpty }
 }

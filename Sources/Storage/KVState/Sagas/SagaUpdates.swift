@@ -5,8 +5,10 @@ package import KVSaga
 package struct SagaUpdates: Sendable {
   /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
   package var isFullState = false
-  /// The sagas coordinated by this group that changed or ended.
+  /// The sagas coordinated by this group that changed, ended or were parked.
   package var records: [SagaRecord] = []
+  /// The queues that have changed, or all queues if `isFullState`.
+  package var queues: [QueueHead] = []
   /// Responses to send to the coordinator partitions of sagas that use keys in this group.
   package var responses: [SagaResponse] = []
   /// The group itself, if it has executed a message of its own and applied the response directly.
@@ -24,6 +26,7 @@ package struct SagaUpdates: Sendable {
 
   var isEmpty: Bool {
     !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
-      && reminders.isEmpty && ownCoordinator == nil && respondedCoordinators.isEmpty
+      && queues.isEmpty && reminders.isEmpty && ownCoordinator == nil
+      && respondedCoordinators.isEmpty
   }
 }

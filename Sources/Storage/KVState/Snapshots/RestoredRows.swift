@@ -22,23 +22,24 @@ package enum RestoredRows {
       throw .invalid("saga row")
     }
     // Apply rules increment these numbers, and rely on the checks that preceded the saga's start.
-    for (row, record) in zip(page.rows, records) where row.isSagaRow {
+    for (row, record) in zip(page.rows, records)
+    where row.isSagaRow || row.keyspace == .parkedSagas {
       if row.keyspace == .sagaState {
         guard row.key[0] == SagaRowName.Kind.endTime.rawValue else { continue }
         var reader = ByteReader(record.value)
         guard try reader.read(UInt64.self) < 1 << 62 else { throw .invalid("end time of a saga") }
         continue
       }
-      guard try EndedSaga.read(record.value) == nil else { continue }
+      if row.keyspace != .parkedSagas, try EndedSaga.read(record.value) != nil { continue }
       let saga = try SagaRecord(decoding: record.value)
       var isValid = saga.id.name == row.key && saga.runs < 1 << 31
+      if saga.isParked != (row.keyspace == .parkedSagas) { isValid = false }
+      if saga.isParked, saga.wait?.timer != record.deadline.rawValue { isValid = false }
       if case .running(let running) = saga.state, running.attempt >= 1 << 31 { isValid = false }
       for (at, step) in saga.operations.enumerated() {
         if step.keyspace.isInternal { isValid = false }
         if case .add(let add) = step.mutation, add.delta == .min { isValid = false }
-        for case .answer(let earlier, _) in step.value?.pieces ?? [] where earlier >= at {
-          isValid = false
-        }
+        if step.value?.sources.contains(where: { $0 >= at }) == true { isValid = false }
       }
       guard isValid else { throw .invalid("saga record") }
     }
@@ -82,17 +83,18 @@ extension BackupPage.Row {
   /// The version that a restore of the row needs, because an older build would misread it.
   package var requiredVersion: ClusterVersion {
     let record: Record? = try? RecordFormat.decode(value)
-    if record?.deadline.isAbsolute == true { return .sixth }
+    if record?.deadline.isAbsolute == true || keyspace == .sagaQueues { return .sixth }
     if record?.head?.hasGroupFormat == true { return .fourth }
     if isSagaRow, let stored = record?.value {
       if keyspace == .sagas { return SagaRecord.requiredVersion(of: stored) }
+      if key.count > 0, key[0] >= SagaRowName.Kind.queue.rawValue { return .sixth }
       let isStep = key.hasPrefix(Bytes([SagaRowName.Kind.step.rawValue]))
       if isStep { return SagaRow.requiredVersion(of: stored) }
     }
     return switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
     case .idempotencyKey, .historyLease, .redisRow: .third
     case .lease, .record: .second
-    case .absoluteRecord, .sagaReceipt: .sixth
+    case .absoluteRecord, .sagaReceipt, .sagaTimer: .sixth
     }
   }
 
@@ -120,6 +122,8 @@ extension BackupPage.Row {
     } else if keyspace == .sagaArchive {
       guard record.deadline != 0, record.lease == 0 else { throw .invalid("row of a receipt") }
       _ = try SagaReceipt(of: key, decoding: record.value)
+    } else if keyspace == .parkedSagas {
+      guard record.lease == 0 else { throw .invalid("row of a parked saga") }
     } else if keyspace == .history {
       _ = try HistoryRow.check(key, record)
     } else if keyspace == .redis {
@@ -127,6 +131,7 @@ extension BackupPage.Row {
     } else if keyspace.isInternal {
       guard !record.canExpire else { throw .invalid("internal row: it cannot expire") }
       if keyspace == .deadlines { _ = try GroupState.decode(key, DeadlineRow.init(from:)) }
+      if keyspace == .sagaQueues { _ = try GroupState.decode(key, QueuePlace.init(from:)) }
     }
     return record
   }

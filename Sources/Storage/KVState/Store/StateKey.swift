@@ -182,12 +182,12 @@ package struct StateKey: Hashable, Sendable {
     return KeyName(KeyspaceID(key.load(UInt32.self, at: start)), userKey(in: key))
   }
 
-  /// Whether `key` is that of an idempotency key or a saga's receipt. Each request has a new one,
-  /// so caching them would only displace the records.
+  /// Whether `key` is that of an idempotency key, a saga's receipt or a row of a parked saga. Each
+  /// request has a new one, so caching them would only displace the records.
   package static func isOfRequestID(_ key: Bytes) -> Bool {
     guard key.count >= prefixSize + 5, key[prefixSize] == Kind.record.rawValue else { return false }
     let keyspace = KeyspaceID(key.load(UInt32.self, at: prefixSize + 1))
-    return keyspace == .idempotencyKeys || keyspace == .sagaArchive
+    return keyspace == .idempotencyKeys || keyspace.isInternal && keyspace <= .sagaArchive
   }
 
   /// The key that stores the time since which `replica` has had pending hints. It sorts before the

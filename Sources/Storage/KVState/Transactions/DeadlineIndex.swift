@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVLeaderless
 
 /// A row of the keyspace `deadlines`, which schedules the expiry of a record, a lease, an
-/// idempotency key, a `RedisRow` or a saga's receipt.
+/// idempotency key, a `RedisRow` or a saga's receipt, or the timer of a parked saga.
 ///
 /// The row's key is u8 kind, u32 user keyspace, u64 deadline, and the key of the expiring row. Its
 /// value is empty. The kind and the keyspace form a *queue*. Leases thus never wait for a mass
@@ -13,19 +13,20 @@ struct DeadlineRow {
     case lease, record, idempotencyKey, historyLease, redisRow
     /// A record with an absolute deadline, which has no order with the other deadlines.
     case absoluteRecord
-    /// Its queue has `sagaArchive` in place of a user keyspace.
-    case sagaReceipt
+    /// The queues of these two have their `keyspace` in place of a user keyspace.
+    case sagaReceipt, sagaTimer
 
     /// `allCases` would allocate an array for each row.
     private static let all: [Kind] = allCases
 
     var isOfRecords: Bool { keyspace == nil }
+    var isOfSagas: Bool { self == .sagaReceipt || self == .sagaTimer }
     /// Whether nothing waits for the deletion of the rows.
     var isOfIDs: Bool { self == .idempotencyKey || self == .sagaReceipt }
     /// Whether the leader spreads out the deletion of a backlog.
     var isPaced: Bool { isOfRecords || isOfIDs }
 
-    /// The internal keyspace of the expiring rows. Except for receipts, their keys start with the
+    /// The internal keyspace of the expiring rows. Except for sagas, their keys start with the
     /// u32 user keyspace.
     var keyspace: KeyspaceID? {
       switch self {
@@ -35,6 +36,7 @@ struct DeadlineRow {
       case .historyLease: .history
       case .redisRow: .redis
       case .sagaReceipt: .sagaArchive
+      case .sagaTimer: .parkedSagas
       }
     }
 
@@ -49,7 +51,7 @@ struct DeadlineRow {
       case .idempotencyKey: IdempotencyRow.keyLengths
       case .historyLease: HistoryRow.prefixSize + 8...HistoryRow.prefixSize + 8
       case .redisRow: 13...37
-      case .sagaReceipt: 1...Limits.sagaIDBytes
+      case .sagaReceipt, .sagaTimer: 1...Limits.sagaIDBytes
       }
     }
   }
@@ -103,7 +105,7 @@ extension DeadlineRow {
     deadline = try reader.readDeadline()
     key = reader.readRest()
     let hasOwner: Bool =
-      kind == .sagaReceipt ? queue.keyspace == .sagaArchive : !queue.keyspace.isInternal
+      kind.isOfSagas ? queue.keyspace == kind.keyspace : !queue.keyspace.isInternal
     guard hasOwner, deadline > 0, kind.keyLengths.contains(key.count) else {
       throw .invalid("row of the deadline index")
     }
@@ -123,7 +125,7 @@ extension KeyName {
   /// The user keyspace of a row whose key starts with a `rowPrefix`. Otherwise its own.
   var owner: KeyspaceID {
     let kind = DeadlineRow.Kind(of: keyspace)
-    guard kind != .record, kind != .sagaReceipt, key.count >= 4 else { return keyspace }
+    guard kind != .record, !kind.isOfSagas, key.count >= 4 else { return keyspace }
     return KeyspaceID(key.load(UInt32.self, at: 0))
   }
 }
@@ -151,7 +153,7 @@ struct DeadlineBounds: Sendable {
   /// In the order of the queues.
   private(set) var bounds: [Bound] = []
 
-  var mayHaveReceipts: Bool { bounds.last?.first.queue.kind == .sagaReceipt }
+  var mayHaveReceipts: Bool { bounds.suffix(2).contains { $0.first.queue.kind == .sagaReceipt } }
 
   /// Returns the bounds of the other queues.
   func excluding(_ isExcluded: (DeadlineRow.Queue) -> Bool) -> Self {

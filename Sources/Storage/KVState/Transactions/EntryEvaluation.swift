@@ -37,6 +37,8 @@ struct EntryContext: Sendable {
   var sweptRecords: Int?
   /// Whether the entry has only one step, because its `DryRun` has exceeded the allowance.
   var lacksSpace = false
+  /// Only set for a batch of expiries in a group with parked sagas.
+  var sagas: Boxed<SagaSweep>?
   /// Only a read of a view has these two, because they differ between replicas.
   var counts: CountCache?
   var keyspaceBytes: Int?
@@ -73,6 +75,7 @@ struct EntryEffects: Sendable {
   /// The absolute deadlines that a read of a history keyspace has met.
   var deadlines: [(key: Bytes, deadline: ExpiryDeadline)] = []
   var redis: RedisEffects?
+  var sagas: Boxed<SagaSweep>?
   var vote = Vote.absent
   /// The cursor of the entry's next step, if it needs one. The last step has the result.
   var remainder: Bytes?
@@ -181,8 +184,13 @@ struct EntryEvaluation: Sendable {
       case .expireDue(let index, let histories):
         try effects.redis?.count(in: context.databases ?? DatabaseTable(), from: overlay.source)
         try HistoryEvaluation.expireDue(index, histories, context, on: overlay.source, &effects)
+        if var sagas: SagaSweep = context.sagas?.value {
+          try sagas.run(index, at: context.time, on: overlay.source, &effects)
+          effects.sagas = .stored(sagas)
+        }
         for bound in index.bounds
         where bound.isLoose || bound.first.deadline.isDue(at: context.time) {
+          if bound.first.queue.kind == .sagaTimer { continue }
           // Older entries stop at this queue, although only some replicas may have a loose bound.
           if bound.first.queue.kind == .historyLease, context.rules >= .sixth { continue }
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }

@@ -245,6 +245,10 @@ extension CommandResult {
 
   /// The result that a client session keeps for retries. It refers to no large buffer.
   var forSession: CommandResult {
+    // A retry then loses a large task, which returns to its queue when the claim ends.
+    if case .reported(let task) = self, task.count > TransactionResult.sessionBytes {
+      return .sagaRefused(.taken)
+    }
     if case .history(let reply) = self { return reply.forSession.map { .history($0) } ?? self }
     guard case .transaction(var result) = self else { return self }
     guard result.approximateSize <= TransactionResult.sessionBytes else {

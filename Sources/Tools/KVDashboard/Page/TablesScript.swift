@@ -98,19 +98,35 @@ enum TablesScript {
               `${move.percent}% of ${bytes(move.bytes)}`]]));
     }
 
-    function showSagas({sagas, collected_ms: now}) {
+    function workers(queue) {
+      if (queue.for !== 'task') return '';
+      const last = queue.last_poll_ms;
+      const text = last === null ? 'none' : last < 1000 ? 'polling' : `${duration(last)} ago`;
+      return queue.lacks_workers ? marked('warn', text) : text;
+    }
+
+    function showSagas({sagas, waiting_sagas: queues, collected_ms: now}) {
+      const waits = ({waiting: wait}) => !wait ? ''
+        : `${wait.for} ${wait.queue ?? wait.step}, ${duration(Math.max(0, now - wait.since_ms))}`;
       const counts = Object.entries(sagas.counts).filter(([, count]) => count)
         .map(([state, count]) => `${grouped(count)} ${state}`).join(', ') || 'No sagas';
       const age = sagas.complete ? `as of ${duration(sagas.age_ms)} ago` : 'so far; still counting';
       show('sagas',
         muted(sagas.age_ms === null ? 'Not counted yet.' : `${counts} (${age}).`),
         sagas.problem ? html('p', {}, marked('warn', `Cannot list sagas: ${sagas.problem}`)) : null,
+        !queues.length ? null : table(
+          ['Waiting for', ['Keyspace', 'text'], ['Name', 'text'], ['Sagas', 'number'],
+            ['Oldest', 'number'], 'Workers'],
+          queues, queue => [
+            queue.for, queue.keyspace, queue.name, grouped(queue.sagas),
+            queue.oldest_ms === null ? '' : duration(queue.oldest_ms), workers(queue)]),
         !sagas.listed.length ? null : table(
-          [['ID', 'text'], ['Name', 'text'], 'State', ['Steps', 'number'], ['Age', 'number']],
+          [['ID', 'text'], ['Name', 'text'], 'State', ['Steps', 'number'], ['Age', 'number'],
+            ['Waits for', 'text']],
           sagas.listed, saga => [
             saga.id, saga.name, saga.state === 'stuck' ? marked('bad', 'stuck') : saga.state,
             `${saga.steps.filter(step => step.state === 'done').length}/${saga.steps.length}`,
-            duration(now - saga.started_ms)]));
+            duration(now - saga.started_ms), waits(saga)]));
     }
 
     function showPartitions({partitions}) {

@@ -41,7 +41,8 @@ struct RowKeys {
       case .text(let text): text
       case .integer, .unsigned, .number: RecordDecoder.text(ofField: [field.name], in: source)
       case .null: ""
-      case .bool, .array, .object: throw TextError("the key \(name) must be a string or a number")
+      case .bool, .array, .object, .encoded:
+        throw TextError("the key \(name) must be a string or a number")
       }
     guard !text.allSatisfy(\.isWhitespace) else {
       throw TextError("the key is missing: \(name) is empty")

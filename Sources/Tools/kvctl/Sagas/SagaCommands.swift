@@ -10,7 +10,7 @@ internal import KVWire
 /// The `kvctl saga` commands, which run, inspect and repair sagas.
 enum SagaCommands {
   static let all: [Subcommand] = [
-    run, start, get, history, watch, list, validate, plan,
+    run, start, get, history, watch, list, validate, plan, TaskCommands.signal,
     operatorCommand("abort", "abort and compensate a saga (only before its pivot step)"),
     operatorCommand("retry", "retry the failed step or compensation of a stuck saga"),
     operatorCommand("skip", "skip the failed step or compensation of a stuck saga"),
@@ -69,7 +69,7 @@ enum SagaCommands {
     return .ok
   }
 
-  private static let id = Positional("ID", "saga ID, as printed by 'kvctl saga start'")
+  static let id = Positional("ID", "saga ID, as printed by 'kvctl saga start'")
 
   static let get = Kvctl.command(
     "saga get", "show the state of a saga",
@@ -79,10 +79,13 @@ enum SagaCommands {
     let saga = try await find(try sagaID(context), context)
     show(saga, context)
     guard context.form != .json, !saga.isPurged else { return .ok }
-    var table = Table([.elastic("STEP"), .elastic("KEY"), .left("STATE")])
+    var table = Table([.elastic("STEP"), .elastic("KEY"), .elastic("STATE")])
     for step in saga.steps {
       var state = step.state.rawValue + (step.isLeftInPlace ? " (left in place)" : "")
       if step.isOutOfBounds { state += " (out of bounds)" }
+      if let result: StepResult = step.reported, !result.fields.isEmpty {
+        state += " " + result.json
+      }
       table.add([step.name, context.cell(Bytes(step.key)), state])
     }
     Console.out(table.text())
@@ -123,6 +126,7 @@ enum SagaCommands {
     flags: [
       Flag("stuck", isSetting: false, "list only sagas that cannot continue without an operator"),
       Flag("resolved", isSetting: false, "list only ended sagas of which some effects may remain"),
+      Flag("waiting", isSetting: false, "list only sagas that wait for a task or a signal"),
       Flag("limit", value: "N", default: "1000", "list at most N sagas"),
     ],
     notes: [
@@ -132,12 +136,14 @@ enum SagaCommands {
   ) { context in
     let states = [Saga.State.stuck, .resolved].filter { context.settings.isOn($0.rawValue) }
     let limit = try context.settings.integer("limit", in: 1...1_000_000) ?? 1000
+    let waits: Bool = context.settings.isOn("waiting")
     var sagas: [Saga] = []
     var left = 0
     // The cluster may hold far more than `limit` sagas. Keep only the newest ones in memory while
     // scanning.
     _ = try await context.client.sagas(options: context.baseOptions) { saga in
-      guard states.isEmpty || states.contains(saga.state) else { return false }
+      guard states.isEmpty && !waits || states.contains(saga.state) || waits && saga.waiting != nil
+      else { return false }
       sagas.append(saga)
       if sagas.count >= 2 * limit {
         sagas.sort { $0.startedMilliseconds > $1.startedMilliseconds }
@@ -198,13 +204,16 @@ enum SagaCommands {
       .elastic("STEP"), .left("ACTION"), .elastic("KEYSPACE"), .elastic("KEY"), .right("PARTITION"),
       .left("LOCK"), .left("COMPENSATION"),
     ])
-    for step in plan.steps {
+    for (at, step) in plan.steps.enumerated() {
       let keyspace = map.keyspaces.first { $0.id == step.keyspace }
-      let partition = keyspace?.partition(of: step.key, partitions: map.partitions)
+      let partition =
+        step.outside == nil ? keyspace?.partition(of: step.key, partitions: map.partitions) : nil
       table.add([
-        step.name, actionText(step), keyspace?.name ?? "", context.cell(step.key),
+        step.name, actionText(step), keyspace?.name ?? "",
+        step.outside == nil ? context.cell(step.key) : "",
         partition.map { "\($0.rawValue)" } ?? "",
-        step.takesLock ? "yes" : "no", compensationText(step),
+        step.takesLock ? "yes" : "no",
+        compensationText(step, isAfterRelease: plan.steps.isUndoneAfterRelease(at)),
       ])
     }
     Console.out(table.text())
@@ -212,6 +221,9 @@ enum SagaCommands {
   }
 
   private static func actionText(_ step: SagaOperation) -> String {
+    if let outside: OutsideStep = step.outside {
+      return outside.queue.map { "task in \($0)" } ?? "signal"
+    }
     var text = step.isCheck ? "check" : step.mutation.name
     switch step.condition {
     case .ifPresent: text += " if present"
@@ -223,14 +235,21 @@ enum SagaCommands {
     return text
   }
 
-  private static func compensationText(_ step: SagaOperation) -> String {
-    switch (step.role, step.compensation) {
+  private static func compensationText(_ step: SagaOperation, isAfterRelease: Bool) -> String {
+    if let outside: OutsideStep = step.outside {
+      return outside.undoQueue.map { "task in \($0)" } ?? "none"
+    }
+    return switch (step.role, step.compensation) {
     case _ where step.isCheck: "none"
     case (.pivot, _): "none"
     case (.retriable, _): "none"
     case (_, .mutation(let mutation)): "custom \(mutation.name)"
     case (_, .inverse):
-      if case .add = step.mutation { "inverse add" } else { "restore value" }
+      if case .add = step.mutation {
+        "inverse add"
+      } else {
+        isAfterRelease ? "reverse if unchanged" : "restore value"
+      }
     }
   }
 
@@ -255,7 +274,7 @@ enum SagaCommands {
 
   // MARK: Shared helpers
 
-  private static func sagaID(_ context: Context) throws -> String {
+  static func sagaID(_ context: Context) throws -> String {
     try validated(context.positional(0) ?? "")
   }
 
@@ -368,7 +387,8 @@ enum SagaCommands {
       return names.isEmpty ? nil : "\(label): \(names.joined(separator: ", "))"
     }
     let parts = [
-      saga.reason, list("left in place because of later writes", \.isLeftInPlace),
+      saga.reason, saga.waiting.map(SagaTimeline.describe),
+      list("left in place because of later writes", \.isLeftInPlace),
       list("out of bounds after compensation", \.isOutOfBounds),
     ].compactMap(\.self)
     return parts.isEmpty ? nil : parts.joined(separator: "; ")

@@ -2,12 +2,15 @@ internal import KVBase
 internal import KVClient
 internal import KVCommandLine
 internal import KVJSONForms
+internal import KVLoop
+internal import KVText
 
 /// Formats the events of a saga, each with the time elapsed since the saga started.
 struct SagaTimeline {
   private var reported: Set<Saga.Event> = []
   /// Whether a restart has already been reported. Only the first restart is printed.
   private var hasReportedRestart = false
+  private var reportedWait: Saga.Wait?
 
   /// Returns a line for each event that has not been reported yet. If the saga restarts several
   /// times, only the first restart gets a line.
@@ -22,7 +25,37 @@ struct SagaTimeline {
       lines.append(
         "\(Self.time(event.milliseconds, in: saga)) \(name)\(Self.describe(event, saga))")
     }
+    if let wait: Saga.Wait = saga.waiting,
+      (wait.step, wait.queue) != (reportedWait?.step, reportedWait?.queue)
+    {
+      reportedWait = wait
+      let time: UInt64 = max(wait.sinceMilliseconds, saga.events.last?.milliseconds ?? 0)
+      lines.append("\(Self.time(time, in: saga)) \(Self.describe(wait))")
+    }
     return lines
+  }
+
+  static func describe(_ wait: Saga.Wait) -> String {
+    let subject: String =
+      switch wait.kind {
+      case .task where wait.claimedUntilMilliseconds != nil:
+        "the claimed task in '\(wait.queue ?? "")'"
+      case .task: "a worker of the queue '\(wait.queue ?? "")'"
+      case .signal: "its signal"
+      case .pause: "other sagas to release its key"
+      }
+    var text =
+      "step '\(wait.step)' has waited for \(subject) since \(UTCTime.text(wait.sinceMilliseconds))"
+    if wait.isCancelled {
+      text += ", has timed out or was aborted, and is compensated when its claim ends"
+    } else if let deadline: UInt64 = wait.deadlineMilliseconds, wait.kind != .pause {
+      text += ", with a timeout at \(UTCTime.text(deadline))"
+    }
+    if wait.kind == .task { text += "; \(Measure.counted(wait.claims, "claim"))" }
+    if let end: UInt64 = wait.claimedUntilMilliseconds {
+      text += ", the last until \(UTCTime.text(end))"
+    }
+    return text + (wait.lastError.map { "; last error: \($0)" } ?? "")
   }
 
   static func table(_ saga: Saga) -> String {
@@ -72,7 +105,7 @@ struct SagaTimeline {
     case .undone where event.isOutOfBounds: "compensated; the counter is out of bounds"
     case .undone: "compensated"
     case .stuck: "refused; needs an operator"
-    case .retried: "refused; retrying"
+    case .retried: "not completed; retrying"
     case .ordered: "retried by 'kvctl saga retry'"
     case .skipped: "skipped by 'kvctl saga skip'"
     case .resolved: "ended by 'kvctl saga resolve'"

@@ -23,6 +23,9 @@ import Testing
     for what in ["started", "died", "compensation", "fence", "left in place"] {
       #expect(total[what, default: 0] > 20, "\(what): \(total)")
     }
+    for what in ["timer", "cancelled", "claimLost", "closed stage compensated"] {
+      #expect(total[what, default: 0] > 5, "\(what): \(total)")
+    }
     for what in ["retry", "skip", "resolve", "abort", "out of bounds", "kept", "old restart"] {
       #expect(total[what, default: 0] > 0, "\(what): \(total)")
     }

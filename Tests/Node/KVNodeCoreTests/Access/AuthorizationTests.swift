@@ -38,6 +38,12 @@ import Testing
     return .mutate(keyspace: .sagas, key: id, .put(value: SagaRequest.start(plan).encoded))
   }
 
+  private static let queue = SagaQueue(.task, .default, "q")
+
+  private static func sagaRequest(_ request: SagaRequest) -> CommandBody {
+    .mutate(keyspace: .sagas, key: "s", .put(value: request.encoded))
+  }
+
   private static var operations: [(Need, TransactionOperation)] {
     let own = LeaseID(anchor: "a/l", number: 1)
     let other = LeaseID(anchor: "c/l", number: 1)
@@ -155,7 +161,6 @@ import Testing
       .twoPhase(
         .init(RunID(coordinator: PartitionID(0), number: .zero), in: .default, .finish(nil))),
     ]
-    let abort = SagaRequest.command(.abort).encoded
     // Not even an admin may use the idempotency key of another user.
     var foreign = Transaction(then: [.get("a/k")])
     foreign.idempotencyKey = IdempotencyKey(user: "ann", key: "k", fingerprint: 1, milliseconds: 1)
@@ -163,7 +168,8 @@ import Testing
       (.leader, .transaction(foreign)), (.user, .endSession),
       (.readAndWrite, saga("s", ["a/1", "a/2"])),
       (.admin, saga("t", ["a/1", "c/1"])),
-      (.admin, .mutate(keyspace: .sagas, key: "s", .put(value: abort))),
+      (.anyWrite, sagaRequest(.command(.abort))), (.admin, sagaRequest(.command(.skip))),
+      (.admin, sagaRequest(.outside(OutsideRequest(.claim(milliseconds: 1000), in: queue)))),
       (.admin, .mutate(keyspace: .sagas, key: "s", .delete())),
       (.admin, .mutate(keyspace: .sagaState, key: "a/1", .put(value: "1"))),
     ]
@@ -197,6 +203,7 @@ import Testing
       (.user, .admin(.usage(.load))), (.user, .admin(.usage(.sizes))),
       (.admin, .admin(.upgrade(.release))), (.admin, .admin(.verify)),
       (.admin, .admin(.compact(id: 1))),
+      (.admin, .admin(.tasks(TaskPoll(queue, count: 1, wait: .zero)))),
       (.admin, .admin(.repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true)))),
       (.admin, .admin(.backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil))))),
       (.tenant, .redis(RedisCall(.pipeline, [["get", "a/k"]]))),
@@ -334,6 +341,26 @@ import Testing
       #expect(try #require(try all.roundTrip(Request(.read(read)))).refusal == nil)
       #expect(try part.roundTrip(Request(.read(read)))?.refusal?.code == .permissionDenied)
     }
+  }
+
+  @Test(arguments: ["tasks/q/submit", "tasks/q/work", "signals/q", "tasks/r/"])
+  func eachUseOfAQueueHasItsOwnGrant(prefix: String) {
+    let grants = [Grant.Permission.read, .write].map { Grant($0, .default, prefix: Bytes(prefix)) }
+    func permits(_ request: SagaRequest) -> Bool {
+      Permissions(grants: grants).permits(Self.mutate(Self.sagaRequest(request)))
+    }
+    func start(undo: String?) -> SagaRequest {
+      let task = OutsideStep(queue: "q", undoQueue: undo)
+      let step = SagaOperation(task, named: "a", in: .default, role: .pivot)
+      return .start(SagaPlan(createdMilliseconds: 1, title: "", steps: [step]))
+    }
+    let claim = OutsideRequest(.claim(milliseconds: 1000), in: Self.queue)
+    let signal = OutsideRequest(.signal(.fail(reason: "")), in: SagaQueue(.signal, .default, "q"))
+    let poll = Request(.tasks(TaskPoll(Self.queue, count: 1, wait: .zero)))
+    #expect(permits(start(undo: nil)) == (prefix == "tasks/q/submit") && !permits(start(undo: "r")))
+    #expect(permits(.outside(claim)) == (prefix == "tasks/q/work"))
+    #expect(Permissions(grants: grants).permits(poll) == (prefix == "tasks/q/work"))
+    #expect(permits(.outside(signal)) == (prefix == "signals/q"))
   }
 
   @Test func aReceiptNeedsReadPermissionOnItsFirstKey() throws {

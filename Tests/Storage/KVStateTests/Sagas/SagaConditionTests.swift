@@ -135,7 +135,6 @@ import Testing
     let version = Self.step("check", "a", "'if_version': 2")
     let custom = "\(Self.lock), 'compensate': {'put': {'value': 0"
     let cases: [([String], String)] = [
-      ([Self.check, pivot, Self.add], "has changed or locked"),
       ([Self.add, pivot, Self.check], "cannot have a condition"),
       ([Self.add, version], "not the first step"),
       ([version, Self.add], "add \"lock\": true to step 's0'"),

@@ -136,7 +136,7 @@ import Testing
     #expect(isAdded && left == "7")
   }
 
-  private static func order(_ order: SagaRecord.OperatorCommand) -> CommandBody {
+  private static func order(_ order: SagaCommand) -> CommandBody {
     .mutate(keyspace: .sagas, key: "one", .put(value: SagaRequest.command(order).encoded))
   }
 
@@ -159,9 +159,9 @@ import Testing
   /// A step after the pivot finds a counter that is not a number. An operator then retries the
   /// step, skips it, or ends the saga.
   @Test(arguments: [
-    (SagaRecord.OperatorCommand.retry, "1"), (.skip, "text"), (.resolve, "text"),
+    (SagaCommand.retry, "1"), (.skip, "text"), (.resolve, "text"),
   ])
-  func anOperatorCanResolveAStuckSaga(_ order: SagaRecord.OperatorCommand, _ expected: String)
+  func anOperatorCanResolveAStuckSaga(_ order: SagaCommand, _ expected: String)
     throws
   {
     let definition = try SagaDefinition(

@@ -24,11 +24,15 @@ struct SagaDriver: Sendable {
 
   private static let firstPause = TimeAmount.milliseconds(200)
   private static let doublings = 4
+  private static let parkedLimit: Int = 512
   private static let longestRetryMilliseconds: UInt64 = 60_000
 
   private let group: GroupID
   /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
   private var known: [Live]?
+  private var contested = ContestedKeys()
+  /// The sagas that this leader has parked lately. Used only for lookups, and emptied when full.
+  private var parked: Set<Bytes> = []
   private var reminders = SagaReminders()
   private var versionBase: UInt64 = 0
   private var nextSend = Instant.distantFuture
@@ -39,11 +43,17 @@ struct SagaDriver: Sendable {
 
   init(of group: GroupID) { self.group = group }
 
-  /// Returns whether the saga is unfinished and needs no operator.
+  /// Returns whether the saga is known to be unfinished, and to need no operator.
   func isRunning(_ saga: Bytes) -> Bool {
-    guard let known, let at = known.indices.first(where: { known[$0].record.id.name == saga })
-    else { return false }
+    guard let known, case (let at, true) = Self.find(saga, in: known) else {
+      return parked.contains(saga)
+    }
     return !known[at].record.isStuck
+  }
+
+  private static func find(_ saga: Bytes, in live: [Live]) -> (at: Int, exists: Bool) {
+    let at: Int = live.place { live[$0].record.id.name < saga }
+    return (at, at < live.count && live[at].record.id.name == saga)
   }
 
   /// Handles the saga updates from applying the entries through `index`.
@@ -58,7 +68,15 @@ struct SagaDriver: Sendable {
     guard var live = updates.isFullState ? [] : known else { return }
     // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
-    for record in updates.records { Self.set(record, in: &live, now: now) }
+    if updates.isFullState {
+      contested = ContestedKeys()
+      parked = []
+    }
+    for record in updates.records {
+      // A saga may already hold a key through a message of the previous leader.
+      let isAdmitted: Bool = updates.isFullState || contested.admits(record, now: now)
+      set(record, isAdmitted: isAdmitted, in: &live, now: now)
+    }
     known = live
     send(applied: index, delay: delay, now: now, &outbox)
     guard !updates.reminders.isEmpty else { return }
@@ -78,20 +96,29 @@ struct SagaDriver: Sendable {
     GroupProgress.recordVersion(at: index, base: versionBase)
   }
 
-  private static func set(_ record: SagaRecord, in live: inout [Live], now: Instant) {
-    let at = live.firstIndex { $0.record.id >= record.id } ?? live.endIndex
-    let isKnown = at < live.endIndex && live[at].record.id == record.id
-    if record.outcome != nil {
+  private mutating func set(
+    _ record: SagaRecord, isAdmitted: Bool, in live: inout [Live], now: Instant
+  ) {
+    let (at, isKnown) = Self.find(record.id.name, in: live)
+    if record.isStaged {
+      if parked.count >= Self.parkedLimit { parked = [] }
+      if record.isParked {
+        parked.insert(record.id.name.detached())
+      } else {
+        parked.remove(record.id.name)
+      }
+    }
+    if record.outcome != nil || record.isParked {
       if isKnown { live.remove(at: at) }
       return
     }
-    let begin = now + pause(before: record)
+    let begin: Instant = isAdmitted ? now + Self.pause(before: record) : .distantFuture
     var new = Live(record: record, sendAt: begin, since: begin)
     // Compensations and releases are sent concurrently, and each response changes the record.
     switch record.state {
     case .compensating where isKnown, .ending where isKnown:
       new.inFlight = live[at].sends > 0 ? live[at].record.messages : live[at].inFlight
-    case .compensating, .ending, .running, .stuck, .ended: break
+    case .compensating, .ending, .running, .waiting, .stuck, .ended: break
     }
     if isKnown { live[at] = new } else { live.insert(new, at: at) }
   }
@@ -105,14 +132,18 @@ struct SagaDriver: Sendable {
   private static func pause(before record: SagaRecord) -> TimeAmount {
     guard case .running(let running) = record.state, !running.isCancelling else { return .zero }
     let step = record.operations[running.step]
-    if running.attempt > 0, running.attempt <= UInt32(step.retries), running.version == nil {
+    if running.attempt > 0, running.attempt <= UInt32(step.retries), running.version == nil,
+      !record.stage.isUnwinding
+    {
       let pause = UInt64(step.retryMilliseconds) << UInt64(min(running.attempt - 1, 16))
       let mean = min(pause, longestRetryMilliseconds)
       return .milliseconds(mean / 2 + jitter(record, UInt64(running.attempt), below: mean + 1))
     }
-    guard record.runs > 1, running.step == 0, running.attempt == 0 else { return .zero }
+    guard record.runs > 1, running.step == record.stage.start, running.attempt == 0 else {
+      return .zero
+    }
     var doublings = record.runs
-    if case .died(_, isNext: true) = record.cause { doublings = max(0, record.runs - 30) }
+    if record.conflict?.isNext == true { doublings = max(0, record.runs - 30) }
     let longest = UInt64(10) << UInt64(min(doublings, 7))
     return .milliseconds(1 + jitter(record, 0, below: longest))
   }
@@ -137,9 +168,15 @@ struct SagaDriver: Sendable {
     guard var live = known, !live.isEmpty else { return }
     // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
-    if live.contains(where: { $0.sendAt <= now }) {
+    for saga in contested.takeAdmitted(now: now) {
+      guard case (let at, true) = Self.find(saga, in: live) else { continue }
+      live[at].sendAt = now
+      live[at].since = now
+    }
+    nextSend = contested.nextDeadline
+    if live.indices.contains(where: { live[$0].sendAt <= now }) {
       let watermark = SagaWatermark(
-        live: live.map(\.record.run.index), applied: runIndex(at: applied))
+        live: live.indices.map { live[$0].record.run.index }, applied: runIndex(at: applied))
       for at in live.indices where live[at].sendAt <= now {
         Self.send(&live[at], watermark, travel: delay * 3, now: now, &outbox)
       }
@@ -166,8 +203,12 @@ struct SagaDriver: Sendable {
           entry: .message(message, watermark)))
     }
     live.inFlight = []
+    if let wait: SagaWait = record.wait {
+      let entry = SagaEntry.timedOut(record.run, record.id, number: wait.step, attempt: .max)
+      outbox.append(SagaOutboxEntry(destination: .group(record.run.coordinator), entry: entry))
+    }
     guard case .running(let running) = record.state, !running.isCancelling,
-      record.operations[running.step].role != .retriable
+      record.role(of: running.step) != .retriable
     else { return }
     let end =
       live.since + .milliseconds(UInt64(record.operations[running.step].timeoutMilliseconds))
