@@ -34,7 +34,7 @@ package struct HistoryOperation: Hashable, Sendable {
     case release
     /// A transaction. `value` holds its `microOperations` or `registerSteps`, and `key` is unused.
     case txn
-    /// `value` is the job added to the queue `key`.
+    /// `value` is the job added to the queue `key`, or the ID of a checkout that is started.
     case push
     /// `value` is the job taken from the queue `key`, or `nil` if the queue was empty.
     case pop

@@ -190,16 +190,3 @@ final class KVSystemClient: SystemClient {
     }
   }
 }
-
-extension Saga {
-  /// The saga's final result, or `nil` if the saga is still in progress.
-  fileprivate var workflowEnd: WorkflowEnd? {
-    switch state {
-    case .completed: .completed
-    case .compensated: .undone
-    case .resolved: .resolved
-    case .stuck: .stuck
-    case .running, .compensating, .ending: nil
-    }
-  }
-}

@@ -27,3 +27,16 @@ extension CallResult {
     self.init(isRejected ? .refused("\(error)") : .unknown("\(error)"))
   }
 }
+
+extension Saga {
+  /// The saga's final result, or `nil` if the saga is still in progress.
+  package var workflowEnd: WorkflowEnd? {
+    switch state {
+    case .completed: .completed
+    case .compensated: .undone
+    case .resolved: .resolved
+    case .stuck: .stuck
+    case .running, .compensating, .ending: nil
+    }
+  }
+}

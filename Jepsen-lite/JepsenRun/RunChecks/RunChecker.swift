@@ -23,6 +23,7 @@ struct RunChecker {
     case .linearizable(let model): [checker.check(history, model: model)]
     case .scans: [ScanCheck.verdict(history, checker)]
     case .workflows: [workflows]
+    case .charges: [ChargeCheck.verdict(history)]
     case .fencing(let lease): locks(lease)
     case .leasedLocks: [LeasedLockCheck.verdict(history)]
     case .listAppend: [ListAppendChecker.check(history)]

@@ -253,7 +253,7 @@ extension Caller {
   }
 
   @discardableResult
-  fileprivate func readCounter(_ key: String) async -> CallResult {
+  func readCounter(_ key: String) async -> CallResult {
     await read(key, .linearizable) { text in
       text.map { text in Int64(text).map { .integer($0) } ?? .text(text) }
     }

@@ -46,6 +46,8 @@ enum Check: Hashable, Sendable {
   case scans
   /// Each workflow's changes took effect completely or not at all.
   case workflows
+  /// The payment provider's ledger matches the outcomes of the checkouts.
+  case charges
   /// Checks locks and their fencing tokens. A guarded record must reject a write whose token is
   /// lower than that of an earlier write. Other clients may break a lock once `lease` has passed
   /// since the lock was requested.
@@ -176,6 +178,9 @@ enum WorkloadCatalog {
     WorkloadEntry(
       name: "two-banks", text: "audit one bank that uses transactions and one that uses sagas",
       make: { CrossBankWorkload(accounts: $0 ?? 6, comparesSagas: true) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "checkout", text: "sagas with payment tasks, whose workers are killed and paused",
+      make: { CheckoutWorkload(items: $0 ?? 16) }, usesLibrary: true),
     WorkloadEntry(
       name: "watch", text: "watch a prefix while its keys are written and deleted",
       make: { WatchWorkload(tags: $0 ?? 24) }, usesLibrary: true),

@@ -51,6 +51,10 @@ enum SelfTestCatalogue {
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
     SagaFault.leftStepRepeated.name: [.run(workload: "journals", nemesis: "none")],
     SagaFault.leftStepHidden.name: [.run(workload: "journals", nemesis: "none")],
+    SagaFault.expiredClaimLost.name: [.run(workload: "checkout", nemesis: "none")],
+    SagaFault.lateCompletionCounts.name: [.run(workload: "checkout", nemesis: "none")],
+    SagaFault.timeoutSkipsUndo.name: [.run(workload: "checkout", nemesis: "none")],
+    SagaFault.doubtSkipsUndo.name: [.run(workload: "checkout", nemesis: "none")],
     StateFault.sagaNotToldOfWrite.name: [.run(workload: "txn-sagas", nemesis: "none")],
     TwoPhaseFault.lockedKeyWritten.name: [
       .run(workload: "cross-list", nemesis: "none"),

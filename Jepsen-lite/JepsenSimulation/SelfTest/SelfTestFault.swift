@@ -28,6 +28,7 @@ enum SelfTestBackend: Hashable, Sendable {
         "no deleted value returned", "strict serializability", "transactions are strictly",
         "records expire on time", "watches deliver", "locks exclude and fence",
         "exact totals with transactions", "no lock remains", "sagas were completed or compensated",
+        "every checkout ends", "charges match the checkouts",
       ]
     }
   }
