@@ -18,6 +18,7 @@ from Benchmarks import (
     redis_port,
     redis_sizes,
     round_trips,
+    sagas,
     sick_node,
     slow_links,
     snapshots,
@@ -159,6 +160,14 @@ def test_snapshots(programs, capsys, monkeypatch):
     snapshots.report(programs, None, records=2000)
     costs, pauses = read_tables(capsys.readouterr().out)
     assert "Snapshot export" in column(costs, "Command") and column(pauses, "Partitions") == ["8"]
+
+
+def test_sagas(programs, capsys, monkeypatch):
+    monkeypatch.setattr(sagas, "ROUNDS", 1)
+    monkeypatch.setattr(sagas, "MANY_CLIENTS", 200)
+    assert "sagas failed" not in sagas.report(programs, None, seconds=2)
+    [table] = read_tables(capsys.readouterr().out)
+    assert all(number(cell) > 0 for cell in column(table, "Sagas/s"))
 
 
 def test_transfer(programs, capsys):

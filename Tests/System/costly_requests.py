@@ -7,6 +7,7 @@ values of 1 MiB under `LARGE_KEYS`. So does the history keyspace `past`, with th
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from hashlib import sha1
 from struct import pack
 
@@ -69,6 +70,20 @@ def saga(size: int) -> bytes:
     return http("POST sagas", {"definition": definition, "inputs": inputs}, size)
 
 
+def result(line: str, size: int) -> bytes:
+    return http(line, {f"f{n:03}": 0 for n in range(size // 80)}, size)
+
+
+def report(action: str, limit: int, build: Callable[[str, int], bytes]) -> Case:
+    """The node parses the body before it refuses the token."""
+    line = f"POST tasks/{'00' * 200}/{action}"
+    return Case(HTTP, f"{action}Task", limit, partial(build, line), False, is_invalid=True)
+
+
+def reason(line: str, size: int) -> bytes:
+    return http(line, {"reason": "\u20ac" * (size // 8)}, size)
+
+
 def large_keys(count: int) -> list[str]:
     return (LARGE_KEYS * 17)[:count]
 
@@ -95,6 +110,12 @@ ROUTES = [
     Case(HTTP, "listSagas", 1024, lambda n: http(f"GET sagas?limit={n}")),
     named("getSaga", "GET sagas/*", 128, needs_grant=False),
     *(named(f"{a}Saga", f"POST sagas/*/{a}", 128) for a in ("abort", "retry", "skip", "resolve")),
+    Case(HTTP, "signalSaga", 64 << 10, partial(result, "POST sagas/s/signals/default/s")),
+    named("claimTask", "POST queues/default/*/claim", 64),
+    report("renew", 0, lambda line, n: http(line, size=n)),
+    report("complete", 64 << 10, result),
+    report("fail", 64 << 10, reason),
+    report("retry", 64 << 10, reason),
     named("grantLease", "POST leases/default?key=*"),
     named("getLease", "GET leases/default/1@*"),
     named("renewLease", "PUT leases/default/1@*"),
@@ -232,7 +253,8 @@ GROUP_COMMANDS = """
 """
 WITHOUT_LARGE_INPUT = """
     dbsize, flushall, flushdb, randomkey, auth, client setinfo, command info, config get, discard,
-    hello, multi, pubsub numpat, reset, role, select, sentinel master, time, unwatch, wait
+    hello, multi, pubsub numpat, reset, role, select, sentinel master, time, unwatch, wait,
+    waitaof
 """
 COMMANDS = [
     *map(command, KEY_COMMANDS.split(",") + COLLECTION_COMMANDS.split(";")),
@@ -305,6 +327,11 @@ def redis_transaction(count: int) -> bytes:
     return method(0x108, head, watched, listed([sized(b"strlen"), sized(b"big0")]), group=1)
 
 
+def poll(size: int) -> bytes:
+    """It asks for the most tasks, and does not wait."""
+    return method(0x20C, pack(">BI", 1, 1), short(b"q" * size), pack(">HI", 256, 0))
+
+
 def padded(name: str, number: int) -> Case:
     """An administrative request that fills a frame."""
 
@@ -328,6 +355,7 @@ METHODS = [
     Case(NATIVE, "readHistory", 64, history_reads),
     Case(NATIVE, "watch", KEY, watch),
     Case(NATIVE, "redis", 1024, redis_transaction),
+    Case(NATIVE, "tasks", 128, poll),
     *(padded(name, number) for number, name in enumerate(ADMINISTRATION.split(), 0x201)),
 ]
 

@@ -31,7 +31,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--old", metavar="COMMIT|DIR", help="upgrade only from this commit or from these programs")
     add("--workers", type=int, metavar="N", help="the workers of each node; not for upgrades")
     add("--seed", type=int, default=1, help="seed of bit flips and of random requests")
-    add("--port", type=int, default=20000, help="first of 8,000 loopback ports (default: 20000)")
+    add("--port", type=int, default=20000, help="first of 9,000 loopback ports (default: 20000)")
     add("--keyspace-mib", type=int, metavar="N", help="the size for test_etcd_size.py")
     add("--packages", type=caller_path, metavar="DIR", help="the output of deploy/package")
     add(

@@ -98,7 +98,7 @@ def read_verdict(client, request: bytes) -> tuple[str, object]:
         body = response.read()
     if response.status in (413, 422, 429) and b'"retryable":false' in body:
         return "refused", body
-    verdicts = {403: "denied", **dict.fromkeys((200, 202, 404, 409), "ran")}
+    verdicts = {403: "denied", **dict.fromkeys((200, 202, 204, 404, 409), "ran")}
     return verdicts.get(response.status, "failed"), body[:200]
 
 

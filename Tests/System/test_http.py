@@ -525,10 +525,16 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "startSaga": ("POST sagas", saga("sum"), BOTH),
     "getSaga": ("GET sagas/once", None, READERS),
     "listSagas": ("GET sagas", None, set()),
-    "abortSaga": ("POST sagas/once/abort", None, set()),
+    "abortSaga": ("POST sagas/once/abort", None, WRITERS),
     "retrySaga": ("POST sagas/once/retry", None, set()),
     "skipSaga": ("POST sagas/once/skip", None, set()),
     "resolveSaga": ("POST sagas/once/resolve", None, set()),
+    "signalSaga": ("POST sagas/once/signals/cp/s", {}, WRITERS),
+    "claimTask": ("POST queues/cp/q/claim", None, BOTH),
+    "renewTask": ("POST tasks/TOKEN/renew", None, BOTH),
+    "completeTask": ("POST tasks/TOKEN/complete", {}, BOTH),
+    "failTask": ("POST tasks/TOKEN/fail", {}, BOTH),
+    "retryTask": ("POST tasks/TOKEN/retry", {}, BOTH),
     "grantLease": ("POST leases/cp?key=k", None, WRITERS),
     "getLease": ("GET leases/cp/1@k", None, READERS),
     "renewLease": ("PUT leases/cp/1@k", None, WRITERS),
@@ -556,6 +562,9 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
 def test_access(api, cluster):
     admin = api
     admin(200, "POST sagas?wait=15s", saga("sum"), {"Idempotency-Key": "once"})
+    task = {"name": "t", "task": {"keyspace": "cp", "queue": "q"}, "compensate": "none"}
+    admin(202, "POST sagas", {"definition": {"name": "t", "steps": [task]}})
+    token = admin(200, "POST queues/cp/q/claim?wait=15s&ttl=1h").json["token"]
     # A deletion by prefix needs the permission to write only if it finds a key.
     admin(200, "PUT kv/cp/only/1", b"1")
     anonymous = API(admin.port, cluster.anonymous)
@@ -568,7 +577,8 @@ def test_access(api, cluster):
             cluster.kvctl.run("grant", name, name, keyspace)
     seconds_until(lambda: users["readwrite"].send("GET kv/cp").status == 200, "the grants")
     basic = base64.b64encode(f"root:{admin.user.token}".encode()).decode()
-    for line, body, permitted in ACCESS.values():
+    for pattern, body, permitted in ACCESS.values():
+        line = pattern.replace("TOKEN", token)
         anonymous(401, line, body)
         for header in (f"Bearer {admin.user.token[:-4]}0000", f"Basic {basic}"):
             anonymous(401, line, body, {"Authorization": header})

@@ -396,6 +396,31 @@ tests:
         exp_samples: [{labels: "{}", value: 1}]
       - {expr: ALERTS, eval_time: 75m, exp_samples: []}
 
+  # The workers of `charges` stop for an hour. Another node sees those of `mails`, and `refunds` has
+  # no available task.
+  - interval: 1m
+    input_series:
+      - series: 'kv_tasks_unpolled_seconds{instance="a",kind="task",name="charges"}'
+        values: 0x9 60+60x59 0x40
+      - series: 'kv_sagas_oldest_wait_seconds{instance="a",kind="task",name="charges"}'
+        values: 0+60x110
+      - series: 'kv_tasks_unpolled_seconds{instance="a",kind="task",name="mails"}'
+        values: 0+60x110
+      - series: 'kv_tasks_unpolled_seconds{instance="b",kind="task",name="mails"}'
+        values: 0x110
+      - series: 'kv_sagas_oldest_wait_seconds{instance="a",kind="task",name="mails"}'
+        values: 0+60x110
+      - series: 'kv_tasks_unpolled_seconds{instance="a",kind="task",name="refunds"}'
+        values: 0+60x110
+      - series: 'kv_sagas_oldest_wait_seconds{instance="a",kind="task",name="refunds"}'
+        values: 0x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count by (name) (ALERTS{alertname="KVTasksUnpolled",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: '{name="charges"}', value: 1}]
+      - {expr: ALERTS, eval_time: 75m, exp_samples: []}
+
   - interval: 1m
     input_series:
       - series: 'kv_moves_in_progress'

@@ -282,6 +282,16 @@ groups:
           summary: "Sagas on {{ $labels.instance }} have ended with effects that may remain."
           runbook: docs/operating/monitoring.md#kvsagasresolved
 
+      - alert: KVTasksUnpolled
+        expr: |
+          min by (job, keyspace, name) (kv_tasks_unpolled_seconds) > 60
+          and max by (job, keyspace, name) (kv_sagas_oldest_wait_seconds{kind="task"}) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "No worker polls the queue {{ $labels.name }} in {{ $labels.keyspace }}."
+          runbook: docs/operating/monitoring.md#kvtasksunpolled
+
       - alert: KVMovesStalled
         expr: |
           max by (job) (kv_moves_in_progress) > 0
