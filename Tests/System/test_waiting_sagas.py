@@ -27,13 +27,13 @@ def count(is_short):
     return 2000 if is_short else 100_000
 
 
-def park(cluster, count, deadline):
+def park(cluster, numbers, deadline):
     """Start sagas that each add to a counter, and then wait until `deadline`."""
 
     def start(first):
         api = cluster.http(1 + first % 3)
         with closing(api.connect()) as connection:
-            for number in range(first, count, THREADS):
+            for number in numbers[first::THREADS]:
                 timeout = max(10, int(1000 * (deadline - time.monotonic())))
                 add = {"name": "reserve", "add": {"key": f"n/{number % COUNTERS}", "delta": 1}}
                 wait = {"name": "approve", "signal": {}, "timeout_ms": timeout}
@@ -68,7 +68,7 @@ def restart(cluster):
 def test_waiting_sagas_stay_on_disk_and_survive_a_restore(programs, port, count):
     with Cluster(programs, port, **PORTS) as cluster:
         empty = restart(cluster.start_all())
-        park(cluster, count, time.monotonic() + 86_400)
+        park(cluster, range(count), time.monotonic() + 86_400)
         seconds_until(lambda: waiting(cluster) == count, "all sagas wait")
         running = max(map(cluster.memory_mib, cluster.ids))
         full = restart(cluster)
@@ -90,8 +90,12 @@ def test_waiting_sagas_time_out_together_without_an_election(programs, port, cou
     with Cluster(programs, port, **PORTS) as cluster:
         cluster.start_all().wait_balanced()
         before = elections()
-        deadline = time.monotonic() + (5 if is_short else 100)
-        park(cluster, count, deadline)
+        # These sagas time out at once, and show how long it takes to start the others.
+        began = time.monotonic()
+        park(cluster, range(count, count + count // 50), began)
+        deadline = time.monotonic() + 50 * (time.monotonic() - began)
+        park(cluster, range(count), deadline)
+        print(f"{waiting(cluster):,} sagas wait, for {deadline - time.monotonic():.0f} s more")
         time.sleep(max(0, deadline - time.monotonic()))
         seconds = seconds_until(
             lambda: waiting(cluster) == 0 and reserved(cluster) == 0, "all sagas roll back", 300

@@ -29,6 +29,6 @@ package enum Dashboard {
   ].joined(separator: "\n")
 
   // After a change to the script or the style, `PageTests` fails and prints the new hash.
-  private static let scriptHash = "i7aqpRXIe5B3vGd+YPgWo9bwr9c3lTPx65QxTO24AcY="
+  private static let scriptHash = "SciQB9DKCH5lEuWHNvBLr2I1087/ta5RGrP/KoNGCUU="
   private static let styleHash = "SkkmM4oYF/6BmOCHujgaC/9cG142Q1VtVsEvhGYoIks="
 }
