@@ -87,6 +87,11 @@ def test_waiting_sagas_time_out_together_without_an_election(programs, port, cou
     def elections():
         return sum(cluster.http(node).metric("kv_raft_elections_total") for node in cluster.ids)
 
+    def has_rolled_back():
+        # Without the pause, kvctl would take a core from the nodes.
+        time.sleep(1)
+        return waiting(cluster) == 0 and reserved(cluster) == 0
+
     with Cluster(programs, port, **PORTS) as cluster:
         cluster.start_all().wait_balanced()
         before = elections()
@@ -97,9 +102,7 @@ def test_waiting_sagas_time_out_together_without_an_election(programs, port, cou
         park(cluster, range(count), deadline)
         print(f"{waiting(cluster):,} sagas wait, for {deadline - time.monotonic():.0f} s more")
         time.sleep(max(0, deadline - time.monotonic()))
-        seconds = seconds_until(
-            lambda: waiting(cluster) == 0 and reserved(cluster) == 0, "all sagas roll back", 300
-        )
+        seconds = seconds_until(has_rolled_back, "all sagas roll back", 300)
         peak = max(cluster.memory_mib(node, "VmHWM") for node in cluster.ids)
         print(f"{count:,} sagas rolled back in {seconds:.0f} s, with at most {peak:.0f} MiB")
         assert is_short or elections() == before
