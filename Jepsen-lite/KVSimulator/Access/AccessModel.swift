@@ -40,7 +40,10 @@ enum AccessModel {
       switch command.body {
       case .endSession: return true
       case .mutate(.sagas, _, .put(let put)):
-        guard case .start(let plan)? = try? SagaRequest(decoding: put.value) else { return false }
+        let request: SagaRequest? = try? SagaRequest(decoding: put.value)
+        // Only the apply rule knows who has started the saga.
+        if request == .command(.abort) { return grants.contains { $0.permission == .write } }
+        guard case .start(let plan)? = request else { return false }
         return plan.steps.allSatisfy {
           has(.read, $0.keyspace, $0.key) && has(.write, $0.keyspace, $0.key)
         }

@@ -6,10 +6,10 @@ import Testing
 @Suite struct SagaRulesTests {
   /// Despite lost, delayed and duplicated messages, every saga ends with an outcome that describes
   /// its effects, each effect happens once, and no state is left over.
-  @Test(arguments: Effort.sample(1, of: 0..<8)) func sagasCompleteOrAreCompensated(part: Int) throws
+  @Test(arguments: Effort.sample(1, of: 0..<4)) func sagasCompleteOrAreCompensated(part: Int) throws
   {
     var total: [String: Int] = [:]
-    for seed in UInt64(part * 250)..<UInt64(part * 250 + 250) {
+    for seed in UInt64(part * 500)..<UInt64(part * 500 + 500) {
       var run = SagaRulesRun(seed: seed)
       do {
         try run.run(steps: [200, 600, 1500][Int(seed % 3)])
@@ -21,10 +21,10 @@ import Testing
     }
     // The runs must have covered all of these situations.
     for what in ["started", "died", "compensation", "fence", "left in place"] {
-      #expect(total[what, default: 0] > 20, "\(what): \(total)")
+      #expect(total[what, default: 0] > 40, "\(what): \(total)")
     }
     for what in ["timer", "cancelled", "claimLost", "closed stage compensated"] {
-      #expect(total[what, default: 0] > 5, "\(what): \(total)")
+      #expect(total[what, default: 0] > 10, "\(what): \(total)")
     }
     for what in ["retry", "skip", "resolve", "abort", "out of bounds", "kept", "old restart"] {
       #expect(total[what, default: 0] > 0, "\(what): \(total)")
