@@ -4,7 +4,6 @@ These requirements apply at full size. 100,000 waiting sagas add at most 50 MiB 
 survive a backup and a restore, and time out together without an election.
 """
 
-import json
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -47,13 +46,11 @@ def park(cluster, numbers, deadline):
 
 
 def waiting(cluster):
-    lines = cluster.kvctl.run("task", "ls", "--output", "json").splitlines()
-    return sum(json.loads(line)["sagas"] for line in lines)
+    return sum(queue["sagas"] for queue in cluster.kvctl.json("task", "ls"))
 
 
 def reserved(cluster):
-    lines = cluster.kvctl.run("scan", "n/", "--output", "json").splitlines()
-    return sum(int(json.loads(line)["value"]) for line in lines)
+    return sum(int(record["value"]) for record in cluster.kvctl.json("scan", "n/"))
 
 
 def restart(cluster):

@@ -199,7 +199,3 @@ extension RedisCall {
     return list
   }
 }
-
-extension Bytes {
-  var string: String { String(decoding: array, as: UTF8.self) }
-}

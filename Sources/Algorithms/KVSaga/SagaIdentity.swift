@@ -19,7 +19,7 @@ package struct SagaID: Hashable, Comparable, Sendable, CustomStringConvertible {
   package func hash(into hasher: inout Hasher) { hasher.combine(name) }
   package static func < (a: Self, b: Self) -> Bool { a.name < b.name }
 
-  package var description: String { String(decoding: name.array, as: UTF8.self) }
+  package var description: String { name.string }
 }
 
 /// Identifies one run of a saga, that is, one attempt to execute all of its steps. A saga that

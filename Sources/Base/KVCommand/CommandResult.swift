@@ -216,10 +216,10 @@ extension CommandResult {
     case .locked(let saga):
       .refused("the record is locked by saga '\(saga.text ?? "\(saga)")': wait for the saga to end")
     case .sagaRefused(let refusal): .refused(refusal.text)
-    case .declined(let reason): .refused(String(decoding: reason.array, as: UTF8.self))
+    case .declined(let reason): .refused(reason.string)
     case .invalidResult(let field):
       .refused(
-        "invalid result: its field '\(String(decoding: field.array, as: UTF8.self))' is missing or "
+        "invalid result: its field '\(field.string)' is missing or "
           + "null, or a later step cannot use it because it is too large or not an integer")
     case .memberRefused(let refusal): .refused(refusal.text)
     case .restoreRefused(let refusal): .refused(refusal.text)

@@ -153,7 +153,7 @@ package struct JSONTranscoder: Sendable {
     -> JSON
   {
     switch (kind, value) {
-    case (.text, .bytes(let range)): .text(String(decoding: message[range].array, as: UTF8.self))
+    case (.text, .bytes(let range)): .text(message[range].string)
     case (_, .bytes(let range)): .text(Encodings.base64(message[range].array))
     case (.flag, .integer(let integer)): .bool(integer != 0)
     case (.named(let names), .integer(let at)) where at < names.count: .text(names[Int(at)])

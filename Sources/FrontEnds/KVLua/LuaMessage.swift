@@ -84,6 +84,6 @@ private struct Decoder {
   }
 
   private mutating func text() throws(WireError) -> String {
-    String(decoding: try bytes().array, as: UTF8.self)
+    try bytes().string
   }
 }

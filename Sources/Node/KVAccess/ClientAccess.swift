@@ -71,6 +71,7 @@ struct ClientAccess: Sendable {
       ? version >= .sixth
       : permissions?.isAdmin != true && value == SagaRequest.command(.abort).encoded
     if needsUser { value = SagaRequest.encoding(value, by: Bytes(name)) }
+    guard value != put.value else { return }
     command.body = .mutate(keyspace: .sagas, key: id, .put(value: value))
     var writer = ByteWriter(capacity: value.count + 256)
     command.encode(into: &writer)

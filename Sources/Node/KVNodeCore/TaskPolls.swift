@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
-internal import KVSaga
 internal import KVState
 internal import KVWire
 
@@ -64,7 +63,7 @@ struct TaskPolls: Sendable {
   private(set) var nextDeadline: Instant = .distantFuture
 
   private mutating func position(of name: SagaQueue) -> Int {
-    let at: Int = queues.place { queues[$0].name < name }
+    let at: Int = firstPosition(below: queues.count) { queues[$0].name >= name }
     if at == queues.count || queues[at].name != name { queues.insert(Queue(name: name), at: at) }
     return at
   }

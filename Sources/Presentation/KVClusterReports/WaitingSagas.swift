@@ -15,7 +15,7 @@ package struct WaitingSagas: Sendable {
   package init(_ status: ClusterStatus, in keyspace: String? = nil) {
     rows = QueueReport.merged(status.rows.flatMap { $0.report?.queues ?? [] }).map {
       let id: KeyspaceID = $0.queue.keyspace
-      let name = String(decoding: $0.queue.name.array, as: UTF8.self)
+      let name = $0.queue.name.string
       return (status.view.map.keyspace(id)?.name ?? "#\(id.rawValue)", name, $0)
     }.filter { keyspace == nil || $0.keyspace == keyspace }
   }

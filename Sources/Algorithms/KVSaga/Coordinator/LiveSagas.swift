@@ -9,14 +9,18 @@ struct LiveSagas: Sendable {
   /// The sagas with stages that a timer has woken, or that roll back and are not stuck.
   private(set) var unwinding: Int = 0
 
+  private func position(of id: SagaID) -> Int {
+    firstPosition(below: records.count) { records[$0].id >= id }
+  }
+
   subscript(id: SagaID) -> SagaRecord? {
-    let at: Int = records.place { records[$0].id < id }
+    let at: Int = position(of: id)
     return at < records.count && records[at].id == id ? records[at] : nil
   }
 
   /// Adds or replaces a saga, or removes it if it has ended or is parked.
   mutating func update(_ record: SagaRecord) {
-    let at: Int = records.place { records[$0].id < record.id }
+    let at: Int = position(of: record.id)
     let isKnown: Bool = at < records.count && records[at].id == record.id
     if isKnown { count(records[at], -1) }
     guard record.outcome == nil, !record.isParked else {
@@ -34,17 +38,5 @@ struct LiveSagas: Sendable {
     } else if record.isStaged, record.isRollingBack || record.wait != nil {
       unwinding += sign
     }
-  }
-}
-
-extension Array {
-  /// Returns the first position for which `isBefore` is false, by binary search.
-  @inlinable package func place(after isBefore: (Int) -> Bool) -> Int {
-    var range: Range<Int> = indices
-    while !range.isEmpty {
-      let middle: Int = range.lowerBound + range.count / 2
-      range = isBefore(middle) ? middle + 1..<range.upperBound : range.lowerBound..<middle
-    }
-    return range.lowerBound
   }
 }

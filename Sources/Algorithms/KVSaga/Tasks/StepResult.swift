@@ -109,8 +109,3 @@ package struct StepResult: Hashable, Sendable {
     }
   }
 }
-
-extension Bytes {
-  /// The bytes as text, with replacement characters for invalid UTF-8.
-  package var string: String { String(decoding: array, as: UTF8.self) }
-}

@@ -101,6 +101,9 @@ package struct Bytes: Sendable {
   /// The bytes as a string, or `nil` if they are not valid UTF-8.
   package var text: String? { String(validating: storage[Int(start)..<Int(end)], as: UTF8.self) }
 
+  /// The bytes as text, with replacement characters for invalid UTF-8.
+  package var string: String { String(decoding: array, as: UTF8.self) }
+
   package func hasPrefix(_ prefix: Bytes) -> Bool {
     prefix.count <= count && self[0..<prefix.count] == prefix
   }

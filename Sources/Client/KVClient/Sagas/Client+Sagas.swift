@@ -273,15 +273,21 @@ extension Client {
     of definition: SagaDefinition, _ call: CallDeadline
   ) async throws(KVError) -> SagaKeyspaces {
     let names = Set(definition.steps.map(\.mutation.keyspace))
-    var known = try await map(call.options.core()).map
+    let known: ClusterMap = try await map(expecting: names, call.options)
+    return SagaKeyspaces(known.keyspaces, partitions: known.partitions)
+  }
+
+  /// Fetches the cluster map, and again a few times while it lacks one of the keyspaces.
+  func map(expecting names: Set<String>, _ options: Options) async throws(KVError) -> ClusterMap {
+    var known = try await map(options.core()).map
     // The first map may come from a node that lags. Refetches prefer the meta group's leader.
     for _ in 0..<ClientSettings.mapRefetches where !names.isSubset(of: known.keyspaces.map(\.name))
     {
       // If the task is cancelled during the pause, the fetch reports it.
       try? await Task.sleep(for: Self.mapRefetchPause)
-      known = try await map(call.options.core()).map
+      known = try await map(options.core()).map
     }
-    return SagaKeyspaces(known.keyspaces, partitions: known.partitions)
+    return known
   }
 
   /// Reads the current state of a saga.

@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVClientCore
 internal import KVCommand
 internal import KVWire
 
@@ -36,20 +35,16 @@ actor TaskOffers {
   func locate(_ options: Options, with client: Client) async throws(KVError) -> (
     KeyspaceID, [NodeID]
   ) {
-    var refetches: Int = 0
-    while true {
-      if let (map, until) = known, .now < until,
-        let keyspace = map.keyspaces.first(where: { $0.name == options.keyspace })
-      {
-        return (keyspace.id, map.members.map(\.node))
-      }
-      guard refetches <= ClientSettings.mapRefetches else {
-        throw KVError(.rejected, .notFound, "keyspace '\(options.keyspace)' does not exist")
-      }
-      if refetches > 0 { try? await Task.sleep(for: .milliseconds(20)) }
-      refetches += 1
-      known = (try await client.map(options.core()).map, .now + Self.round)
+    func located(in map: ClusterMap) -> (KeyspaceID, [NodeID])? {
+      map.keyspaces.first { $0.name == options.keyspace }.map { ($0.id, map.members.map(\.node)) }
     }
+    if let (map, until) = known, .now < until, let found = located(in: map) { return found }
+    let map: ClusterMap = try await client.map(expecting: [options.keyspace], options)
+    known = (map, .now + Self.round)
+    guard let found = located(in: map) else {
+      throw KVError(.rejected, .notFound, "keyspace '\(options.keyspace)' does not exist")
+    }
+    return found
   }
 
   /// Called when a keyspace may have been dropped and created again.

@@ -13,7 +13,7 @@ struct Arguments: Sendable {
     }
     for pair in request.query.utf8.split(separator: UInt8(ascii: "&")) {
       let encoded = pair.prefix { $0 != UInt8(ascii: "=") }
-      let name = String(decoding: try Self.decode(encoded, isQuery: true).array, as: UTF8.self)
+      let name = try Self.decode(encoded, isQuery: true).string
       guard route.parameters.contains(where: { $0.place == .query && $0.name == name }) else {
         let known = route.parameters.filter { $0.place == .query }.map(\.name)
         throw Problem(

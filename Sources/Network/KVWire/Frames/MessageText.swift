@@ -16,6 +16,6 @@ extension ByteWriter {
 extension ByteReader {
   mutating func readMessage() throws(WireError) -> String {
     let text = try readShort(limit: WireLimits.errorMessageBytes, what: "message")
-    return String(decoding: text.array, as: UTF8.self)
+    return text.string
   }
 }

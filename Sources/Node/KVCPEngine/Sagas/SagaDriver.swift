@@ -52,7 +52,7 @@ struct SagaDriver: Sendable {
   }
 
   private static func find(_ saga: Bytes, in live: [Live]) -> (at: Int, exists: Bool) {
-    let at: Int = live.place { live[$0].record.id.name < saga }
+    let at: Int = firstPosition(below: live.count) { live[$0].record.id.name >= saga }
     return (at, at < live.count && live[at].record.id.name == saga)
   }
 

@@ -183,10 +183,13 @@ struct RequestRouter: Sendable {
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
       return keyspace.apSettings.isSloppy ? HolderRouter.route(route, on: node, by: map) : route
     }
-    if case .mutate(.sagas, let id, let mutation) = command.body,
-      let failure = SagaValidation.problem(with: id, mutation, map, problem(withKeyspace:))
-    {
-      return .refused(failure)
+    var sagaVersion: ClusterVersion?
+    if case .mutate(.sagas, let id, let mutation) = command.body {
+      do {
+        sagaVersion = try SagaValidation.check(id, mutation, map, problem(withKeyspace:))
+      } catch {
+        return .refused(error)
+      }
     }
     // Check the keyspace before the consistency level. A node that does not know a new ap keyspace
     // yet would otherwise reject that keyspace's valid levels.
@@ -206,13 +209,12 @@ struct RequestRouter: Sendable {
     }
     let write: CPRequest = .write(
       PendingWrite(encoded, body: command.body, arrival: now, timeout: request.deadline))
-    if case .mutate(.sagas, let id, let mutation) = command.body,
-      let version: ClusterVersion = SagaValidation.requiredVersion(of: mutation)
-    {
-      return problem(reaching: version).map(Route.refused)
-        ?? .engine(group(of: id, in: .sagas), write, needs: version)
+    if let target {
+      let owner: GroupID = group(of: target.key, in: target.keyspace)
+      guard let sagaVersion else { return .engine(owner, write) }
+      return problem(reaching: sagaVersion).map(Route.refused)
+        ?? .engine(owner, write, needs: sagaVersion)
     }
-    if let target { return .engine(group(of: target.key, in: target.keyspace), write) }
     switch command.body {
     case .transaction(let transaction):
       return route(transaction, of: request, as: write, now: now)

@@ -7,30 +7,32 @@ internal import KVWire
 
 /// Validates a saga request, which is a put into the sagas keyspace with the saga's ID as the key.
 enum SagaValidation {
-  /// Returns the cluster version that a valid request needs, if it is not the oldest.
-  static func requiredVersion(of mutation: KeyMutation) -> ClusterVersion? {
-    guard case .put(let put) = mutation else { return nil }
-    if SagaRequest.split(put.value).user != nil { return .sixth }
-    return (try? SagaRequest(decoding: put.value))?.needsStages == true ? .sixth : nil
-  }
-
-  static func problem(
-    with id: Bytes, _ mutation: KeyMutation, _ map: ClusterMap,
+  /// Returns the cluster version that the request needs, if it is not the oldest.
+  static func check(
+    _ id: Bytes, _ mutation: KeyMutation, _ map: ClusterMap,
     _ keyspaceProblem: (KeyspaceID) -> Failure?
-  ) -> Failure? {
+  ) throws(Failure) -> ClusterVersion? {
     guard id.count <= Limits.sagaIDBytes else {
-      return Refusals.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
+      throw Refusals.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
     }
     guard case .put(let put) = mutation, put.condition == .always else {
-      return Refusals.malformed("invalid saga request: it must be sent as an unconditional put")
+      throw Refusals.malformed("invalid saga request: it must be sent as an unconditional put")
     }
     let request: SagaRequest
     do throws(WireError) {
       request = try SagaRequest(decoding: put.value)
     } catch {
-      return Refusals.malformed("cannot decode the saga request: \(error)")
+      throw Refusals.malformed("cannot decode the saga request: \(error)")
     }
-    guard case .start(let plan) = request else { return nil }
+    if case .start(let plan) = request, let failure = problem(with: plan, map, keyspaceProblem) {
+      throw failure
+    }
+    return request.needsStages || SagaRequest.split(put.value).user != nil ? .sixth : nil
+  }
+
+  private static func problem(
+    with plan: SagaPlan, _ map: ClusterMap, _ keyspaceProblem: (KeyspaceID) -> Failure?
+  ) -> Failure? {
     for step in plan.steps {
       // A step in the sagas keyspace could overwrite saga records, which a node must be able to
       // decode when it starts.

@@ -241,7 +241,7 @@ struct NodeMetrics: Sendable {
           [
             ("kind", "\(queue.queue.kind)"),
             ("keyspace", core.map.keyspace(id)?.name ?? "#\(id.rawValue)"),
-            ("name", String(decoding: queue.queue.name.array, as: UTF8.self)),
+            ("name", queue.queue.name.string),
           ])
       }
     }

@@ -80,7 +80,7 @@ struct SagaQueues: Sendable {
   var first: QueueHead? { queues.first?.head }
 
   private func find(_ queue: SagaQueue) -> (at: Int, exists: Bool) {
-    let at: Int = queues.place { queues[$0].head.queue < queue }
+    let at: Int = firstPosition(below: queues.count) { queues[$0].head.queue >= queue }
     return (at, at < queues.count && queues[at].head.queue == queue)
   }
 
@@ -102,7 +102,9 @@ struct SagaQueues: Sendable {
     }
     count(1, at: at)
     guard queues[at].isComplete || queues[at].horizon.map({ place <= $0 }) == true else { return }
-    let position: Int = queues[at].head.places.place { queues[at].head.places[$0] < place }
+    let position: Int = firstPosition(below: queues[at].head.places.count) {
+      queues[at].head.places[$0] >= place
+    }
     queues[at].head.places.insert(
       QueuePlace(time: place.time, saga: place.saga.detached()), at: position)
     guard queues[at].head.places.count > headLimit else { return }

@@ -63,7 +63,7 @@ struct RedisImport {
     try source.send([["TIME"]])
     let reply = try source.next(tolerating: ["NOPERM", "ERR unknown command"])
     guard !reply.isError, let text = try reply.items.first?.bytes,
-      let seconds = Int(String(decoding: text.array, as: UTF8.self))
+      let seconds = Int(text.string)
     else { return false }
     let own = Int(SystemClock.wallMilliseconds() / 1000)
     return (own - 1...own + 1).contains(seconds)

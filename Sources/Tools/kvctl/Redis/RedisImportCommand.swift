@@ -182,7 +182,7 @@ enum RedisImportCommand {
     guard case .bulk(let text) = try source.next(tolerating: ["NOPERM", "ERR unknown command"])
     else { return [:] }
     var fields: [String: String] = [:]
-    for line in String(decoding: text.array, as: UTF8.self).split(whereSeparator: \.isNewline) {
+    for line in text.string.split(whereSeparator: \.isNewline) {
       let parts = line.split(separator: ":", maxSplits: 1).map(String.init)
       if parts.count == 2 { fields[parts[0]] = parts[1] }
     }
