@@ -58,7 +58,7 @@ struct SelfTestTable: Sendable {
 
   // MARK: Text
 
-  private static let widths = (fault: 26, way: 30, result: 10, seconds: 7)
+  private static let widths = (fault: 25, way: 30, result: 10, seconds: 7)
   static let lineLength = 100
 
   /// Formats a row, truncated to `lineLength` columns.

@@ -210,7 +210,7 @@ package enum Planting {
         SagaFault.unlockKeepsVersion, SagaFault.stuckSagasBlockAll, SagaFault.ownLockNotPublished,
         SagaFault.keptKeyUnclaimed, SagaFault.staleResultKept, SagaFault.oldRestartTrusted,
         SagaFault.leftStepHidden, SagaFault.brokenBoundHidden,
-        SagaFault.restartRunsCustomUndo, SagaFault.conflictRestartsAllStages,
+        SagaFault.restartRunsCustomUndo, SagaFault.conflictRestartsAll,
         SagaFault.laterStageGivesUp, SagaFault.waitKeepsKeys, SagaFault.freeWriteKeepsKeys,
         SagaFault.freeWriteIgnoresIntents, SagaFault.taskKeyPerClaim, SagaFault.expiredClaimLost,
         SagaFault.timeoutSkipsUndo, SagaFault.doubtSkipsUndo, SagaFault.lateCompletionCounts,

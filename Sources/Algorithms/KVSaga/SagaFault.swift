@@ -39,7 +39,7 @@ package enum SagaFault: String, PlantedFault {
     "a saga's pivot step (point of no return) is treated as refused when it only timed out"
   case versionGivenAnew =
     "each retry of a saga's ap write gets a new version, so the write can take effect twice"
-  case conflictRestartsAllStages = "a conflict in a later stage restarts a saga from its first step"
+  case conflictRestartsAll = "a conflict in a later stage restarts a saga from its first step"
   case laterStageGivesUp = "a saga compensates its tasks because it has conflicted too often"
   case waitKeepsKeys = "a saga keeps its write intents while it waits for a task or a signal"
   case freeWriteKeepsKeys = "a saga keeps its write intents while it writes an unclaimed key"

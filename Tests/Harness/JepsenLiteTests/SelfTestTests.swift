@@ -168,7 +168,7 @@ import Testing
       #expect(!SelfTestTable.line(row).hasSuffix(" "))
     }
     for fault in SelfTestCatalogue.all {
-      #expect(fault.name.count < 26)
+      #expect(fault.name.count < 25)
     }
     var table = SelfTestTable()
     table.rows = [row(fault, .violated, "a|b"), row(fault, .passed)]

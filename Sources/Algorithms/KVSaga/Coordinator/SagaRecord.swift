@@ -501,7 +501,7 @@ package struct SagaRecord: Hashable, Sendable {
   }
 
   private mutating func restart() {
-    if SagaFault.conflictRestartsAllStages.isPlanted, !stage.isUnwinding { stage.start = 0 }
+    if SagaFault.conflictRestartsAll.isPlanted, !stage.isUnwinding { stage.start = 0 }
     runs += 1
     forgetRun()
     note(.restarted, stage.start)
