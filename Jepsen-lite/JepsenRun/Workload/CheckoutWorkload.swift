@@ -3,7 +3,7 @@ internal import JepsenHistory
 internal import KVBase
 internal import KVClient
 
-/// What the customer, the approver and the workers do to one checkout. It ends the checkout's ID.
+/// The behavior of the customer, the approver and the workers in a checkout, and its ID's suffix.
 enum CheckoutPlot: String, CaseIterable {
   case plain, approved, declined, rejected, soldOut
   /// The approval never comes, so its step times out.

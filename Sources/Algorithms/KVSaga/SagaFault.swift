@@ -48,7 +48,7 @@ package enum SagaFault: String, PlantedFault {
   case expiredClaimLost = "a task is never delivered again after its claim has ended"
   case timeoutSkipsUndo = "a claimed task that times out is not compensated"
   case doubtSkipsUndo = "a task that fails after several claims is not compensated"
-  case lateCompletionCounts = "a task completes although its compensation has begun"
+  case lateCompletionCounts = "a task completes during its compensation"
   case earlySignalLost = "a signal that arrives before its step is dropped"
   case retentionByLogTime = "ended sagas are purged early when a leader's wall clock jumps ahead"
   case idStartsAnew =

@@ -80,7 +80,7 @@ struct NodeServices: Sendable {
     return true
   }
 
-  /// A client that is told to leave cannot do so while its poll waits.
+  /// An open poll would keep a client from closing its connection after a GOAWAY.
   @inline(never) mutating func endTaskPollsOfDismissedClients(
     now: Instant, _ outputs: inout NodeOutputs
   ) {

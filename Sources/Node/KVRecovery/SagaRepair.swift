@@ -89,7 +89,7 @@ struct SagaRepair: Sendable {
   ) {
     if record.isStaged, record.outcome == nil, record.isParked || isIntact(record, claims: claims) {
       var resumed: SagaRecord = record
-      // The participants have no rows left from which to tell what a lost stage has written.
+      // The participants have deleted the rows that would show the writes of a lost stage.
       let isBehind: Bool = record.operations.contains {
         $0.writes && !$0.isAP
           && participant(of: $0).mentioned[record.run.coordinator] ?? .zero

@@ -433,7 +433,7 @@ package struct SagaRecord: Hashable, Sendable {
     state = .ending(ending)
   }
 
-  /// Begins the current stage with a new run, at the start of the saga or after a pause.
+  /// Starts a new run of the current stage, for a new saga or after a pause.
   mutating func resume() { state = .ending(Ending(keys: [], next: stage)) }
 
   /// Makes an ending saga release all its keys again. A repeated release has no effect on a

@@ -13,7 +13,7 @@ package struct SagaStage: Hashable, Sendable {
   package var isUnwinding: Bool = false
   /// While unwinding, whether the last conflict has reserved the key for this saga.
   var isNext: Bool = false
-  /// Whether the stage has reached `SagaLimits.attempts`, and begins again with a pause.
+  /// Whether the stage has reached `SagaLimits.attempts`, and restarts after a pause.
   var pauses: Bool = false
 
   /// Encoding: u8 first step, u8 flags (1: `isUnwinding`, 2: `isNext`, 4: `pauses`).

@@ -21,7 +21,7 @@ extension Saga {
     public var step: String
     /// The queue of a task.
     public var queue: String?
-    /// When the wait began.
+    /// The start time of the wait.
     public var sinceMilliseconds: UInt64
     /// When the step times out at the earliest, or `nil` if it never does.
     public var deadlineMilliseconds: UInt64?

@@ -103,7 +103,7 @@ struct TaskProcess {
     }
   }
 
-  /// Moves what the pipes accept without waiting.
+  /// Writes input and reads output without blocking.
   private mutating func transfer() {
     if let (end, rest) = input {
       let count: Int = unsafe write(end, Array(rest), rest.count)
