@@ -4,9 +4,11 @@ package import KVBase
 ///
 /// | part | contents |
 /// | --- | --- |
-/// | u8 | format 1 and policy: 0x11 `lastWriteWins`, 0x12 `siblings` |
+/// | u8 | format 1 and policy: 0x11 `lastWriteWins`, 0x12 `siblings`, 0x13 `counter`, 0x14 `set` |
 /// | `lastWriteWins` | u8 flags (1: tombstone), version, u64 expiry, then the value |
 /// | `siblings` | u32 count, each value (version, u64 expiry, length, bytes), then `seen` |
+/// | `counter` | the `MergeableCounter` |
+/// | `set` | as `siblings` |
 ///
 /// The value of a `lastWriteWins` record comes last and has no length prefix, so that the bytes of
 /// an update can be stored unchanged as the record.
@@ -32,7 +34,8 @@ extension APRecord {
       last.version.encode(into: &writer)
       writer.append(last.expiry.rawValue)
       return last.value ?? Bytes()
-    case .siblings:
+    case .counter: return live.first?.value ?? Bytes()
+    case .siblings, .set:
       writer.append(UInt32(live.count))
       for sibling in live {
         guard let value = sibling.value else {
@@ -52,7 +55,8 @@ extension APRecord {
   package var encodedSize: Int {
     switch policy {
     case .lastWriteWins: Self.headerSize + valueBytes
-    case .siblings: 5 + live.count * Self.siblingHeaderSize + valueBytes + seen.encodedSize
+    case .counter: 1 + valueBytes
+    case .siblings, .set: 5 + live.count * Self.siblingHeaderSize + valueBytes + seen.encodedSize
     }
   }
 
@@ -86,7 +90,8 @@ extension APRecord {
     self.init(policy)
     switch policy {
     case .lastWriteWins: live = try Self.last(from: &reader)
-    case .siblings:
+    case .counter: live = try MergeableCounter.live(decoding: reader.readRest())
+    case .siblings, .set:
       live = try Self.siblings(from: &reader)
       seen = try SeenVersions(from: &reader)
       try reader.finish()

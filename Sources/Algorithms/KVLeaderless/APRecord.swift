@@ -28,6 +28,8 @@ package struct VersionedValue: Hashable, Sendable {
 /// - `lastWriteWins`: `live` has at most one value or tombstone, and `seen` is empty.
 /// - `siblings`: `live` has the values that no write has superseded. A version that is in `seen`
 ///   but not in `live` is superseded.
+/// - `set`: Like `siblings`, for one member of a set. See `SetRow`.
+/// - `counter`: `live` has at most one value, an encoded `MergeableCounter`, and `seen` is empty.
 ///
 /// **Stable times.** A record is interpreted together with the stable time of the replica that
 /// holds it. All replicas agree up to that time, so a version at or below it that is not live now
@@ -59,13 +61,34 @@ package struct APRecord: Hashable, Sendable {
     if let context { seen.formUnion(context.claims) }
   }
 
+  package init(_ counter: MergeableCounter) { self.init(.counter, live: counter.live) }
+
+  /// The state of a `counter` record.
+  package var counter: MergeableCounter {
+    live.first?.value.map(MergeableCounter.init(validated:)) ?? MergeableCounter()
+  }
+
+  /// Whether the record has a value, which may have expired.
+  package var hasValue: Bool {
+    policy == .counter ? counter.exists : live.contains { $0.value != nil }
+  }
+
   /// Whether the record has no values, tombstones or seen versions. The key may still have had
   /// versions that were purged.
   package var isEmpty: Bool { live.isEmpty && seen.isEmpty }
 
-  /// Returns the values that are visible to a reader at `time`, sorted by version.
+  /// Returns the values that are visible to a reader at `time`, sorted by version. A counter has
+  /// its value as decimal text. A member of a set has only the addition that lasts longest.
   package func visibleValues(at time: HybridTime) -> [VersionedValue] {
-    live.contains { $0.isGone(at: time) } ? live.filter { !$0.isGone(at: time) } : live
+    if policy == .counter {
+      let counter: MergeableCounter = counter
+      return counter.exists ? [VersionedValue(live[0].version, Bytes(String(counter.value)))] : []
+    }
+    let visible: [VersionedValue] =
+      live.contains { $0.isGone(at: time) } ? live.filter { !$0.isGone(at: time) } : live
+    guard policy == .set, visible.count > 1 else { return visible }
+    let permanent: VersionedValue? = visible.last { $0.expiry == .zero }
+    return (permanent ?? visible.max { $0.expiry < $1.expiry }).map { [$0] } ?? []
   }
 
   package var valueBytes: Int { live.reduce(0) { $0 + ($1.value?.count ?? 0) } }
@@ -87,6 +110,11 @@ package struct APRecord: Hashable, Sendable {
     precondition(
       policy == other.policy,
       "cannot merge records with different conflict policies: \(policy) and \(other.policy)")
+    if policy == .counter {
+      var counter: MergeableCounter = counter
+      counter.merge(other.counter, stableTime: stableTime, otherStableTime: otherStableTime)
+      return APRecord(counter)
+    }
     var result = APRecord(policy)
     result.live = Self.union(live, other.live) {
       !other.seen.contains($0)
@@ -97,9 +125,9 @@ package struct APRecord: Hashable, Sendable {
         && ($0.time > stableTime
           || hasLost(other, stableTime: stableTime, otherStableTime: otherStableTime))
     }
-    switch policy {
-    case .lastWriteWins: if result.live.count > 1 { result.live = result.live.suffix(1) }
-    case .siblings:
+    if policy == .lastWriteWins {
+      if result.live.count > 1 { result.live = result.live.suffix(1) }
+    } else {
       result.seen = seen
       result.seen.formUnion(other.seen)
     }
@@ -123,6 +151,13 @@ package struct APRecord: Hashable, Sendable {
   package func lost(
     by other: APRecord, stableTime: HybridTime, otherStableTime: HybridTime, purge: PurgePoints
   ) -> [Version] {
+    if policy == .counter {
+      guard stableTime == otherStableTime else { return [] }
+      let theirs: MergeableCounter = other.trimmed(through: stableTime).counter
+      let isLost: Bool = trimmed(through: stableTime).counter.isLost(
+        by: theirs, stableTime: stableTime)
+      return isLost ? live.map(\.version) : []
+    }
     let missing = live.filter { value in
       value.version.time <= otherStableTime && !value.isPurgeable(purge)
         && !other.seen.contains(value.version)
@@ -182,8 +217,14 @@ package struct APRecord: Hashable, Sendable {
   ///
   /// - tombstones at or below `stableTime`,
   /// - expired values at or below `stableTime` that `purge` covers,
-  /// - the part of `seen` up to `stableTime`.
+  /// - the part of `seen` up to `stableTime`,
+  /// - the runs of a counter that have ended, which it folds into the base.
   package mutating func trim(through stableTime: HybridTime, purge: PurgePoints = PurgePoints()) {
+    if policy == .counter {
+      var counter: MergeableCounter = counter
+      if counter.fold(through: stableTime) { live = counter.live }
+      return
+    }
     if live.contains(where: { $0.version.time <= stableTime && $0.isPurgeable(purge) }) {
       live.removeAll { $0.version.time <= stableTime && $0.isPurgeable(purge) }
     }
@@ -217,6 +258,13 @@ package struct APRecord: Hashable, Sendable {
   /// `incoming.seen` is left unchanged. If the sender's stable time is lower, nothing else shows
   /// which local versions the sender has superseded.
   package func admitted(of incoming: APRecord, stableTime: HybridTime) -> APRecord {
+    if policy == .counter {
+      // Anti-entropy compares a counter only while it has a later version, and then as a whole.
+      guard incoming.latest > stableTime else { return APRecord(.counter) }
+      var counter: MergeableCounter = incoming.counter
+      counter.removeEnded(through: stableTime)
+      return APRecord(counter)
+    }
     guard let first = incoming.live.first, first.version.time <= stableTime else { return incoming }
     var admitted = incoming
     let own = Set(live.map(\.version))

@@ -49,10 +49,10 @@ package struct SeenVersions: Hashable, Sendable {
   package var isEmpty: Bool { rows.isEmpty }
 
   package func contains(_ version: Version) -> Bool {
-    let row = rows.firstIndex(sorted: { $0.replica >= version.replica })
+    let row = firstPosition(below: rows.count) { rows[$0].replica >= version.replica }
     guard row < rows.count, rows[row].replica == version.replica else { return false }
     let intervals = rows[row].intervals
-    let interval = intervals.firstIndex(sorted: { $0.through >= version.time })
+    let interval = firstPosition(below: intervals.count) { intervals[$0].through >= version.time }
     return interval < intervals.count && intervals[interval].after < version.time
   }
 
@@ -144,20 +144,6 @@ extension [SeenVersions.Interval] {
     if next.through > last.through {
       self[count - 1] = Element(after: last.after, through: next.through)
     }
-  }
-}
-
-extension Array {
-  /// Binary search for the index of the first element that satisfies `condition`. All later
-  /// elements must satisfy it too. Returns `count` if no element does.
-  fileprivate func firstIndex(sorted condition: (Element) -> Bool) -> Int {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if condition(self[middle]) { high = middle } else { low = middle + 1 }
-    }
-    return low
   }
 }
 

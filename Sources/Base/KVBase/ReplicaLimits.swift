@@ -45,6 +45,8 @@ package struct ReplicaLimits: Sendable {
   /// Maximum number of siblings of one key, including writes in progress. A write that would add
   /// another is rejected, unless it shrinks an oversized record. A merge never rejects siblings.
   package var siblings = 100
+  /// The length of a counter's run, in milliseconds. See `MergeableCounter`.
+  package var counterRunMilliseconds: UInt64 = 3_600_000
   /// Maximum age of hints, in milliseconds. Above this, all hints for an affected replica are
   /// dropped, and anti-entropy repairs that replica.
   package var hintAgeMilliseconds: UInt64 = 3 * 3_600_000

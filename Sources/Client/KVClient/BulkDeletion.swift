@@ -38,7 +38,11 @@ package struct BulkDeletion: Sendable {
     /// The number of confirmed deletes, without those that are known to have found no key.
     package var deleted: Int {
       confirmed.count {
-        if case .applied(.deleted(existed: false, _), _) = $0.outcome { false } else { true }
+        switch $0.outcome {
+        case .applied(.deleted(let existed, _), _): existed
+        case .stored(let receipt): receipt.result != 0
+        default: true
+        }
       }
     }
 
@@ -69,6 +73,13 @@ package struct BulkDeletion: Sendable {
     // The keyspace can be too new for the map. A wrong guess only costs a read for each key.
     keepsSiblings = keyspace?.keepsSiblings ?? true
     pages = WritePages(client, planned, in: map)
+  }
+
+  init(ofSetRows client: Client, _ options: CallOptions) {
+    self.client = client
+    self.options = options
+    keepsSiblings = false
+    pages = nil
   }
 
   /// Starts no further request after a failure or at the limit, and waits for those in flight.

@@ -39,7 +39,7 @@ extension Client {
 
   /// The result of a delete.
   public struct Deleted: Hashable, Sendable {
-    /// Whether the record existed. `nil` in an ap keyspace, which does not check.
+    /// Whether the record existed. `nil` in an ap keyspace, unless it has counters.
     public var existed: Bool?
     /// Details of how the write was served.
     public var receipt: Receipt
@@ -53,7 +53,8 @@ extension Client {
 
   /// The result of adding to a counter.
   public struct Added: Hashable, Sendable {
-    /// The new value of the counter.
+    /// The new value of the counter. In an ap keyspace it lacks the increments that have not
+    /// reached the coordinator yet, so two calls can return the same value.
     public var value: Int64
     /// The new version of the record.
     public var version: UInt64
@@ -254,7 +255,8 @@ extension Client {
       return Deleted(existed: existed, receipt: Receipt(receipt))
     case .stored(let receipt):
       return Deleted(
-        existed: nil, receipt: Receipt(receipt, keyspace: options.keyspace, key: key))
+        existed: receipt.result.map { $0 != 0 },
+        receipt: Receipt(receipt, keyspace: options.keyspace, key: key))
     case let outcome: throw KVError(outcome)
     }
   }
@@ -283,24 +285,28 @@ extension Client {
     }
   }
 
-  /// Atomically adds to a counter, which is stored as decimal text. For cp keyspaces only.
+  /// Adds to a counter, which reads return as decimal text. For cp keyspaces, in which it is
+  /// atomic, and for ap keyspaces with the conflict policy `counter`.
   ///
   /// - Parameters:
   ///   - key: The key of the counter. A key that does not exist counts as 0.
   ///   - delta: The amount to add, which may be negative.
-  ///   - bounds: The range in which the counter's new value must lie.
+  ///   - bounds: The range in which the counter's new value must lie. For cp keyspaces only.
+  ///   - consistency: How many replicas must acknowledge the write; `nil` for the keyspace's
+  ///     default.
   ///   - options: The keyspace, timeout and other options.
   /// - Returns: The counter's new value, the new version and the receipt.
   /// - Throws: `KVError`: `outOfRange` if the new value would be outside `bounds` or the current
-  ///   value is not an integer, `aborted` if a saga has locked the record, `invalidArgument` in an
-  ///   ap keyspace, or a common error (see `Client`). If the outcome is `unknown`, repeating the
-  ///   call may add twice.
+  ///   value is not an integer, `aborted` if a saga has locked the record, `invalidArgument` in
+  ///   another ap keyspace, or a common error (see `Client`). If the outcome is `unknown`,
+  ///   repeating the call may add twice.
   @discardableResult
   public func add(
     _ key: some KeyConvertible, _ delta: Int64 = 1,
-    within bounds: ClosedRange<Int64> = Int64.min...Int64.max, options: Options = Options()
+    within bounds: ClosedRange<Int64> = Int64.min...Int64.max, consistency: Consistency? = nil,
+    options: Options = Options()
   ) async throws(KVError) -> Added {
-    try await add(Bytes(key.keyBytes), delta, bounds, options.core())
+    try await add(Bytes(key.keyBytes), delta, bounds, options.core(consistency))
   }
 
   func add(
@@ -309,6 +315,11 @@ extension Client {
     let outcome = await perform(
       .mutate(key: key, .add(delta: delta, minimum: bounds.lowerBound, maximum: bounds.upperBound)),
       options)
+    if case .stored(let receipt) = outcome, let value: Int64 = receipt.result {
+      return Added(
+        value: value, version: receipt.version.time.rawValue,
+        receipt: Receipt(receipt, keyspace: options.keyspace, key: key))
+    }
     guard case .applied(.added(let value, let version), let receipt) = outcome else {
       throw KVError(outcome)
     }

@@ -37,7 +37,7 @@ public struct ScanRange: Hashable, Sendable {
 /// Pages are fetched on demand. In a cp keyspace, at `linearizable` and `quorum`, the whole scan
 /// shows each transaction completely or not at all, however slowly it is consumed. It is not a
 /// snapshot: a record that changes during the scan may be returned with its old or its new value.
-/// No key is returned twice.
+/// No key is returned twice, except that a set has one entry per member, with that as its value.
 ///
 /// An iterator reads ahead. Between pages it holds at most one response per partition, which is
 /// 1 MiB or a single key. A write made during the iteration may therefore not be returned, even if
@@ -99,7 +99,7 @@ public struct Scan: AsyncSequence, Sendable {
       while position == page.count {
         switch try await pages.next() {
         case .page(let fetched)?: page = fetched.records.map { Entry($0) }
-        case .keyPage(let fetched)?: page = fetched.records.compactMap { Entry($0) }
+        case .keyPage(let fetched)?: page = fetched.shownRecords.compactMap { Entry($0) }
         default: return nil
         }
         position = 0

@@ -72,13 +72,18 @@ public struct KeyspaceHandle: Sendable {
     try await client.compareAndSet(key, expected: expected, value, options: options)
   }
 
-  /// Atomically adds to a counter. For cp keyspaces only.
+  /// Adds to a counter in a cp keyspace or a `counter` keyspace.
   @discardableResult
   public func add(
     _ key: some KeyConvertible, _ delta: Int64 = 1,
-    within bounds: ClosedRange<Int64> = Int64.min...Int64.max
+    within bounds: ClosedRange<Int64> = Int64.min...Int64.max, consistency: Consistency? = nil
   ) async throws(KVError) -> Client.Added {
-    try await client.add(key, delta, within: bounds, options: options)
+    try await client.add(key, delta, within: bounds, consistency: consistency, options: options)
+  }
+
+  /// Returns a handle for one set. For `set` keyspaces only.
+  public func set(_ key: some KeyConvertible, consistency: Consistency? = nil) -> MemberSet {
+    client.set(key, consistency: consistency, options: options)
   }
 
   /// Atomically appends bytes to the value of a key. For cp keyspaces only.

@@ -5,7 +5,7 @@ internal import KVCommand
 /// mode is fixed when the keyspace is created.
 ///
 ///     try await client.createKeyspace("accounts")
-///     try await client.createKeyspace("carts", mode: .ap(conflict: .siblings))
+///     try await client.createKeyspace("carts", mode: .ap(conflict: .set))
 public enum KeyspaceMode: Hashable, Sendable {
   /// Linearizable, replicated with Raft. Nodes that are cut off from the majority refuse writes and
   /// linearizable reads.
@@ -27,7 +27,7 @@ public enum KeyspaceMode: Hashable, Sendable {
   var apSettings: APSettings {
     guard case .ap(let conflict, let level, let durability) = self else { return APSettings() }
     return APSettings(
-      conflict: conflict == .siblings ? .siblings : .lastWriteWins, level: level.core,
+      conflict: conflict.core, level: level.core,
       isPeriodic: durability == .periodic)
   }
 
@@ -43,7 +43,7 @@ public enum KeyspaceMode: Hashable, Sendable {
       case .all: .all
       }
     self = .ap(
-      conflict: descriptor.apSettings.conflict == .siblings ? .siblings : .lastWriteWins,
+      conflict: ConflictPolicy(descriptor.apSettings.conflict),
       level: level, durability: descriptor.apSettings.isPeriodic ? .periodic : .synced)
   }
 }
@@ -55,6 +55,30 @@ public enum ConflictPolicy: Hashable, Sendable {
   /// All concurrent values are kept as siblings. To replace them, read the key and pass the read's
   /// `ReadContext` to a write.
   case siblings
+  /// Each key is a counter. Use `Client.add`, `Client.get` and `Client.delete`. Concurrent
+  /// increments add up, also across a network partition.
+  case counter
+  /// Each key is a set. Use `Client.set`. An addition survives a removal that has not seen it.
+  case set
+
+  var core: KVBase.ConflictPolicy {
+    switch self {
+    case .lastWriteWins: .lastWriteWins
+    case .siblings: .siblings
+    case .counter: .counter
+    case .set: .set
+    }
+  }
+
+  init(_ core: KVBase.ConflictPolicy) {
+    self =
+      switch core {
+      case .lastWriteWins: .lastWriteWins
+      case .siblings: .siblings
+      case .counter: .counter
+      case .set: .set
+      }
+  }
 }
 
 /// The number of replicas that must respond to a call in an ap keyspace.

@@ -73,6 +73,8 @@ package struct CallOptions: Sendable {
   /// The keyspace for whose placement the caller has planned the call. If another keyspace has
   /// taken its name, the call fails and is not rerouted.
   package var plannedKeyspace: KeyspaceID?
+  /// The key of the set whose rows the call accesses. It then fails in a keyspace without sets.
+  package var set: Bytes?
   /// Declares that the call has no write, for a request whose commands the client cannot inspect.
   /// The call is then retried like a read, and needs no sequence number.
   package var onlyReads = false
@@ -191,11 +193,20 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var cut: ReadCut?
   /// Each partition's `CutStatus.keyCount`. It is empty if the scan has no cut, or does not count.
   package var keyCounts: [UInt64?] = []
+  /// Whether the records are the rows of sets.
+  package var hasSetRows: Bool = false
   var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {
     self.records = records
     self.next = next
+  }
+}
+
+extension ScanPage<FoundKey> {
+  /// The records as users see them. A member of a set is a value of the set's key.
+  package var shownRecords: [FoundKey] {
+    hasSetRows ? records.map(\.asMember) : records
   }
 }
 

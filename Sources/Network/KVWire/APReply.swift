@@ -23,6 +23,10 @@ package struct APReceipt: Hashable, Sendable {
   /// False for a write to a keyspace that acknowledges writes without waiting for a disk sync.
   package var isSynced: Bool
 
+  /// For an increment, the counter's new value as the coordinator sees it. For another write to a
+  /// counter or a set, 1 if its read has found the counter or the member, and otherwise 0.
+  package var result: Int64?
+
   /// Whether a write is only on its holder so far.
   package var isHeld: Bool { responders.isEmpty }
 
@@ -40,15 +44,16 @@ package struct APReceipt: Hashable, Sendable {
     self.isSynced = isSynced
   }
 
-  /// Encoding: u8 level, u32 node, u16 partition, version, u64 clock, u8 whether synced; then the
-  /// responding nodes and the repaired nodes, each as u8 count, u32 nodes.
+  /// Encoding: u8 level, u32 node, u16 partition, version, u64 clock, u8 flags (1 synced, 2 an i64
+  /// result follows); then the responding and the repaired nodes, each as u8 count, u32 nodes.
   package func encode(into writer: inout ByteWriter) {
     writer.append(level.rawValue)
     writer.append(node.rawValue)
     writer.append(partition.rawValue)
     version.encode(into: &writer)
     writer.append(clock.rawValue)
-    writer.append(isSynced)
+    writer.append(UInt8(isSynced ? 1 : 0) | (result == nil ? 0 : 2))
+    if let result { writer.append(result) }
     writer.append(nodes: responders)
     writer.append(nodes: repaired)
   }
@@ -60,7 +65,10 @@ package struct APReceipt: Hashable, Sendable {
     partition = PartitionID(try reader.read(UInt16.self))
     version = try Version(from: &reader)
     clock = HybridTime(try reader.read(UInt64.self))
-    isSynced = try reader.readBool()
+    let flags: UInt8 = try reader.read(UInt8.self)
+    guard flags < 4 else { throw .unknownValue(what: "receipt flags", value: UInt64(flags)) }
+    isSynced = flags & 1 != 0
+    if flags & 2 != 0 { result = try reader.read(Int64.self) }
     responders = try reader.readNodes()
     repaired = try reader.readNodes()
   }
@@ -71,7 +79,7 @@ package struct APReceipt: Hashable, Sendable {
 package struct FoundValues: Hashable, Sendable {
   /// Sorted by version.
   package var values: [VersionedValue]
-  /// An encoded `VersionContext`, or empty if the conflict policy is `lastWriteWins`. A write that
+  /// An encoded `VersionContext`, or empty unless the conflict policy is `siblings`. A write that
   /// passes a context supersedes these values.
   package var context: Bytes
 
@@ -117,6 +125,14 @@ package struct FoundKey: Hashable, Sendable {
   package init(key: Bytes, found: FoundValues) {
     self.key = key
     self.found = found
+  }
+
+  /// Presents the row of a set as the set's key with the member as its value.
+  package var asMember: FoundKey {
+    guard let (set, member) = SetRow.parts(of: key) else { return self }
+    var shown = FoundKey(key: set, found: found)
+    for at in found.values.indices { shown.found.values[at].value = member }
+    return shown
   }
 }
 

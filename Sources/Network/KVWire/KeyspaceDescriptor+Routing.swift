@@ -5,17 +5,21 @@ internal import KVPlacement
 /// The rules by which clients and nodes find the partition of a request.
 extension KeyspaceDescriptor {
   package func partition(of key: Bytes, partitions: Int) -> PartitionID {
-    pinnedPartition ?? Ring.partition(of: key, partitions: partitions)
+    pinnedPartition ?? Ring.partition(of: routingKey(of: key), partitions: partitions)
   }
 
   /// Returns `nil` if the range can have keys in several partitions. That is so unless the keyspace
-  /// is pinned, the range is a single key, or all its keys start with the same hash tag.
+  /// is pinned, the range is a single key or in one set, or its keys share a hash tag.
   package func partition(of range: KeyRange, partitions: Int) -> PartitionID? {
     let first = partition(of: range.from, partitions: partitions)
     if pinnedPartition != nil || partitions == 1 || range.onlyKey != nil { return first }
-    let tag = Ring.routingRange(of: range.from)
-    guard tag.count < range.from.count, let to = range.to,
-      let end = KeyOrder.end(ofPrefix: range.from[0..<tag.upperBound + 1]), to <= end
+    let tag: Range<Int> = Ring.routingRange(of: range.from)
+    let routed: Int = min(
+      routingKey(of: range.from).count,
+      tag.count < range.from.count ? tag.upperBound : range.from.count)
+    // The prefix ends with the closing brace of the tag, or with the zero byte after the set's key.
+    guard routed < range.from.count, let to = range.to,
+      let end = KeyOrder.end(ofPrefix: range.from[0..<routed + 1]), to <= end
     else { return nil }
     return first
   }

@@ -83,7 +83,7 @@ package struct APEngine: Sendable {
       return
     }
     guard replicas[at] == nil else {
-      replicas[at]?.update(set, random: &random)
+      replicas[at]?.update(set, clock: shared.clocks.hybrid.time, random: &random)
       return
     }
     let stored = recovered.first { $0.partition == partition } ?? APStatus(partition: partition)

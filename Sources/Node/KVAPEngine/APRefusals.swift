@@ -112,6 +112,13 @@ enum APRefusals {
     bytes >= 1 << 20 ? "\(bytes >> 20) MiB" : "\(bytes >> 10) KiB"
   }
 
+  static func counterOverflow(_ value: Int128, _ amount: Int64) -> Failure {
+    Failure(
+      .outOfRange, .none, notStarted: true,
+      "counter out of range: adding \(amount) to \(value) would leave the range of a signed 64-bit "
+        + "integer")
+  }
+
   static let valuesTooLarge = Failure(
     .resourceExhausted, .none, notStarted: true,
     "multi-get result too large: the values exceed \(Limits.multiGetBytes >> 20) MiB; request "

@@ -56,17 +56,17 @@ struct APReplica: Sendable {
 
   // MARK: Replica set
 
-  mutating func update(_ set: QuorumSet, random: inout SeededRandom) {
+  mutating func update(_ set: QuorumSet, clock: HybridTime, random: inout SeededRandom) {
     if local.update(set, &random) {
       // An anti-entropy round is valid only for the replica set that it started with.
       antiEntropy.abandonRound()
-      writes.epochChanged()
+      writes.epochChanged(clock: clock)
     }
     reads.quorumEpoch = set.quorumEpoch
   }
 
   mutating func leave(to successors: QuorumSet? = nil) {
-    if local.leave(to: successors) { writes.epochChanged() }
+    if local.leave(to: successors) { writes.resend() }
     antiEntropy.abandonRound()
   }
 
@@ -115,8 +115,18 @@ struct APReplica: Sendable {
     }
     switch request.body {
     case .write:
-      let next = writes.begin(request, for: caller, on: &local, using: &shared, given: status)
-      if let next { local.execute(next, using: &shared, given: status, into: &outputs) }
+      let read: APRequest? = request.precedingRead
+      if read != nil, reads.isFull || !shared.hasRoomForReads {
+        shared.fail(caller, with: status.overloaded("reads"), into: &outputs)
+        break
+      }
+      switch writes.begin(request, for: caller, on: &local, using: &shared, given: status) {
+      case .execute(let next): local.execute(next, using: &shared, given: status, into: &outputs)
+      case .wait(let number?):
+        guard let read else { break }
+        reads.begin(read, forWrite: number, on: &local, using: &shared, into: &outputs)
+      case .wait(nil): break
+      }
     case .repair(let command):
       let actions = antiEntropy.repair(command, for: caller, in: set, using: &shared, given: status)
       local.execute(actions, using: &shared, given: status, into: &outputs)
@@ -392,6 +402,10 @@ struct APReplica: Sendable {
   mutating func finishTurn(
     using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
   ) {
+    for (number, result) in reads.forWrites {
+      writes.readFinished(for: number, with: result, in: set, using: &shared, into: &outputs)
+    }
+    reads.forWrites.removeAll(keepingCapacity: true)
     if writes.isAnyWaiting {
       writes.sendReadyWrites(on: &local, using: &shared, given: status, into: &outputs)
     }

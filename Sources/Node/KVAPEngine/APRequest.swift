@@ -36,7 +36,7 @@ package struct APCall: Sendable {
 /// A client request for an ap partition, already validated against the cluster map.
 package struct APRequest: Sendable {
   package enum Body: Sendable {
-    /// A put, or a delete if the value is `nil`.
+    /// A put, or a delete if the value is `nil`. An increment has an empty value and an `amount`.
     case write(KeyName, Bytes?)
     case read(KeyName)
     case multiGet([KeyName])
@@ -52,6 +52,7 @@ package struct APRequest: Sendable {
   var deadline: Instant
   var terms: APRequestOptions
   var versioning = Versioning.assign
+  package var amount: Int64 = 0
 
   package init(
     body: Body, settings: APSettings, level: Consistency, deadline: Instant, terms: APRequestOptions
@@ -74,6 +75,16 @@ package struct APRequest: Sendable {
     if !HolderFault.deliveryGetsNewVersion.isPlanted {
       versioning = .held(write, mayRefuse: mayRefuse)
     }
+  }
+
+  /// The read with which a write to a counter or a set starts. An increment needs only this
+  /// replica's record. Any other write supersedes the writes that a read at its level finds.
+  var precedingRead: APRequest? {
+    guard settings.conflict.isMergeable, case .write(let name, let value) = body else { return nil }
+    var read: APRequest = self
+    read.body = .read(name)
+    if settings.conflict == .counter, value != nil { read.level = .one }
+    return read
   }
 
   /// Whether a node without a replica may hold this request.

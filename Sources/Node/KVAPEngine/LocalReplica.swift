@@ -237,7 +237,9 @@ struct LocalReplica: Sendable {
     guard latest > (APEngineFault.fenceIgnored.isPlanted ? .zero : log.fence),
       shared.clocks.observe(latest)
     else { return .refused }
-    if update.record.holdsValue, status.declinesValues(sharedWith: set.replicas) { return .refused }
+    if update.record.record.hasValue, status.declinesValues(sharedWith: set.replicas) {
+      return .refused
+    }
     guard !status.isLogFull, !status.isUnderPressure, !isBacklogFull(using: shared, given: status)
     else {
       declined = max(declined, latest)
@@ -269,7 +271,7 @@ struct LocalReplica: Sendable {
     guard !status.isLogFull, !status.isUnderPressure || Transfer.isAwaited(transfer) else { return }
     // A full disk stops hints and anti-entropy, but stops read repair only once it is critical.
     if Transfer.isAwaited(transfer) ? status.disk.level == .critical : status.disk.isFull,
-      records.contains(where: \.holdsValue)
+      records.contains(where: \.record.hasValue)
     {
       return
     }
@@ -374,9 +376,4 @@ struct LocalReplica: Sendable {
   mutating func moveProgress(using shared: inout APSharedState) -> (ReplicaID, APMoveProgress)? {
     membership.moveProgress(appliedStatus, clock: shared.clocks.read())
   }
-}
-
-extension KeyedRecord {
-  /// Whether storing the record can add data. A tombstone only replaces data.
-  fileprivate var holdsValue: Bool { record.live.contains { $0.value != nil } }
 }

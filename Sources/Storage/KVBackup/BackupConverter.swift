@@ -83,10 +83,9 @@ package struct BackupConverter: Sendable {
           try convert(row, in: keyspace)
           continue
         }
-        let isLive = try APRecord(decoding: row.value).live.contains { $0.value != nil }
-        guard isLive || keepsSagas else { continue }
+        guard try APRecord(decoding: row.value).hasValue || keepsSagas else { continue }
         row.keyspace = keyspace.id
-        converted.append((PartitionID(UInt16(home(of: row.key))), row))
+        converted.append((PartitionID(UInt16(home(of: keyspace.routingKey(of: row.key)))), row))
       }
     }
     return converted
@@ -277,12 +276,17 @@ extension BackupPage {
     for var row in rows {
       var record = try APRecord(decoding: row.value)
       var last = time
-      for at in record.live.indices {
-        last = last.next
-        record.live[at].version = Version(time: last, replica: replica)
-      }
-      if record.policy == .siblings, last > .zero {
-        record.seen = SeenVersions(replica, after: .zero, through: last)
+      if record.policy == .counter {
+        record = APRecord(MergeableCounter(record.counter.value, after: time.next))
+        last = record.latest
+      } else {
+        for at in record.live.indices {
+          last = last.next
+          record.live[at].version = Version(time: last, replica: replica)
+        }
+        if record.policy != .lastWriteWins, last > .zero {
+          record.seen = SeenVersions(replica, after: .zero, through: last)
+        }
       }
       var writer = ByteWriter(capacity: row.value.count + 32)
       record.encode(into: &writer)

@@ -132,6 +132,12 @@ private struct SagaPlanner {
   /// Validates a step in an ap keyspace.
   func check(_ at: Int, in keyspace: KeyspaceDescriptor) throws(SagaProblem) {
     let name = keyspace.name
+    guard !keyspace.isMergeable else {
+      throw problem(
+        at,
+        "'\(name)' is a \(keyspace.apSettings.conflict.name) keyspace, in which a repeated step "
+          + "could take effect twice; use a cp keyspace or a task")
+    }
     guard let pivot = definition.pivot, pivot < at else {
       throw problem(
         at,

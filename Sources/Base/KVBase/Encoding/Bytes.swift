@@ -104,6 +104,10 @@ package struct Bytes: Sendable {
   /// The bytes as text, with replacement characters for invalid UTF-8.
   package var string: String { String(decoding: array, as: UTF8.self) }
 
+  package func firstIndex(of byte: UInt8) -> Int? {
+    unsafe withUnsafeBytes { unsafe $0.firstIndex(of: byte) }
+  }
+
   package func hasPrefix(_ prefix: Bytes) -> Bool {
     prefix.count <= count && self[0..<prefix.count] == prefix
   }

@@ -4,12 +4,21 @@
   case lastWriteWins = 1
   /// All concurrent values are kept until a later write's causal context covers them.
   case siblings = 2
+  /// Each key is a counter, and concurrent increments add up. See `MergeableCounter`.
+  case counter = 3
+  /// Each key is a set, and an addition survives a removal that has not seen it. See `SetRow`.
+  case set = 4
+
+  /// Whether the replicas combine concurrent writes themselves. It needs `ClusterVersion.sixth`.
+  package var isMergeable: Bool { self == .counter || self == .set }
 
   /// The policy's name on the command line.
   package var name: String {
     switch self {
     case .lastWriteWins: "lww"
     case .siblings: "siblings"
+    case .counter: "counter"
+    case .set: "set"
     }
   }
 }
@@ -57,6 +66,10 @@ package struct APSettings: Hashable, Sendable {
 
   /// An error message if this combination of settings is invalid, otherwise `nil`.
   package var problem: String? {
+    if isSloppy, conflict.isMergeable {
+      return "a \(conflict.name) keyspace cannot be sloppy, because each write needs a replica's"
+        + " record; use the level one, which needs only one replica"
+    }
     guard isPeriodic, conflict != .lastWriteWins else { return nil }
     return "durability 'periodic' requires the conflict policy 'lww' (last write wins)"
   }

@@ -141,6 +141,8 @@ extension ClusterMap {
     guard let at = keyspaces.firstIndex(where: { $0.name == name }) else { return .noSuchKeyspace }
     let old = keyspaces[at].apSettings
     if keyspaces[at].mode == .ap { change(&keyspaces[at].apSettings) }
+    // The name may belong to another keyspace than when the command was validated.
+    if keyspaces[at].apSettings.problem != nil { keyspaces[at].apSettings = old }
     if keyspaces[at].apSettings != old { advanceEpoch() }
     return .keyspace(keyspaces[at])
   }

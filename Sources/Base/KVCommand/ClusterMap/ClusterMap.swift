@@ -105,7 +105,9 @@ package struct ClusterMap: Hashable, Sendable {
     map.lower(to: .second)
     if keyspaces.contains(where: \.hasHistory) { map.version = .third }
     if keyspaces.contains(where: \.apSettings.isSloppy) { map.version = .fourth }
-    if !access.revocations.isEmpty { map.version = .sixth }
+    if !access.revocations.isEmpty || keyspaces.contains(where: \.isMergeable) {
+      map.version = .sixth
+    }
     return map
   }
 

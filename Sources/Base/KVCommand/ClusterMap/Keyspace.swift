@@ -26,6 +26,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
 
   package var hasHistory: Bool { history != nil }
   package var keepsSiblings: Bool { mode == .ap && apSettings.conflict == .siblings }
+  /// Whether this is a `counter` or a `set` keyspace.
+  package var isMergeable: Bool { apSettings.conflict.isMergeable }
   package var noHistoryMessage: String {
     "keyspace '\(name)' has no history: use one from 'kvctl keyspace create NAME --history'"
   }
@@ -37,6 +39,12 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     self.name = name
     self.mode = mode
     self.apSettings = apSettings
+  }
+
+  /// The part of a stored key that determines its partition. All rows of a set share one.
+  package func routingKey(of key: Bytes) -> Bytes {
+    guard apSettings.conflict == .set, let end: Int = key.firstIndex(of: 0) else { return key }
+    return key[0..<end]
   }
 
   /// The built-in keyspace through which sagas are started and inspected, keyed by saga ID. It

@@ -45,7 +45,7 @@ extension KeyMutation.Add {
 
   var needsConsensus: Bool { true }
 
-  var adviceWithoutConsensus: String { "store each writer's count under a separate key" }
+  var adviceWithoutConsensus: String { "use an ap keyspace with the conflict policy 'counter'" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
     guard let value = current.map({ DecimalText.parse($0.value) }) ?? 0 else {

@@ -114,7 +114,8 @@ package enum KeyMutation: Hashable, Sendable {
       case .add: "counters"
       case .append: name
       }
-    return "ap keyspaces do not support \(what): \(advice), or use a cp keyspace"
+    let subject: String = kind == .add ? "this keyspace does" : "ap keyspaces do"
+    return "\(subject) not support \(what): \(advice), or use a cp keyspace"
   }
 
   /// Computes the effect of applying the mutation as the log entry at `index`. `current` is the

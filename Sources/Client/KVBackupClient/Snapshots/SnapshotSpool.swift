@@ -152,6 +152,7 @@ package final class SnapshotSpool {
     var values: [VersionedValue] = stored.visibleValues(
       at: HybridTime(milliseconds: wallMilliseconds))
     for at in values.indices where !keepsValues { values[at].value = Bytes() }
-    return values.isEmpty ? nil : APRecord(stored.policy, live: values, seen: stored.seen).encoded
+    // This format holds the visible values of any policy.
+    return values.isEmpty ? nil : APRecord(.siblings, live: values).encoded
   }
 }

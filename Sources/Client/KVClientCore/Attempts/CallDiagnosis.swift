@@ -20,7 +20,7 @@ struct CallDiagnosis {
       call.round = RetryRound()
     }
     if let settings = cluster.routes.view?.map.keyspace(call.keyspace)?.apSettings,
-      !settings.isSloppy, call.isWriteAtOne(default: settings.level)
+      !settings.isSloppy, !settings.conflict.isMergeable, call.isWriteAtOne(default: settings.level)
     {
       lacksSloppy = cluster.routes.omitsMembers(call.route)
     }

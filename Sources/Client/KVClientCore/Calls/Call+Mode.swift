@@ -1,21 +1,39 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVWire
 
 extension Call {
   /// An error message if the call or its options are invalid in the keyspace's mode, or `nil`
   /// otherwise. Most of the messages suggest an alternative.
-  mutating func problemWithMode() -> String? {
-    if mode == .ap, case .mutate(_, let mutation) = work,
-      let problem = mutation.problemWithoutConsensus
-    {
-      return problem
+  mutating func problemWithMode(_ policy: ConflictPolicy) -> String? {
+    if let set: Bytes = options.set {
+      guard policy == .set else {
+        return
+          "keyspace '\(options.keyspace)' has no sets; create one that has with 'kvctl keyspace"
+          + " create NAME --mode ap --conflict set'"
+      }
+      if let problem: String = SetRow.problem(withSet: set) { return problem }
     }
+    if mode == .ap, let problem: String = problem(with: policy) { return problem }
     if let problem = problemWithWork { return problem }
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
       return problem
     }
     return mode == .ap ? problemWithAPOptions : problemWithCPOptions
+  }
+
+  private mutating func problem(with policy: ConflictPolicy) -> String? {
+    let level: Consistency? = options.consistency
+    return switch work {
+    case .mutate(let key, let mutation):
+      policy.problem(
+        with: mutation, of: key, hasContext: options.context != nil,
+        hasTimeToLive: options.timeToLive != nil)
+    case .get(let key): policy.problem(reading: key, at: level)
+    case .multiGet(let keys): keys.lazy.compactMap { policy.problem(reading: $0, at: level) }.first
+    default: nil
+    }
   }
 
   /// The alternative to a conditional write in a keyspace that keeps siblings.

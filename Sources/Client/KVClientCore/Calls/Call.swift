@@ -323,6 +323,7 @@ struct Call: Sendable {
     work = .map
     options.session = nil
     options.context = nil
+    options.set = nil
     options.cut = nil
     cut = nil
   }

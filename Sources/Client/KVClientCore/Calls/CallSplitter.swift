@@ -226,6 +226,8 @@ struct CallSplitter: Sendable {
     _ calls: inout CallTable
   ) -> Outcome? {
     let keyspace = start.keyspace
+    var query: ScanQuery = query
+    query.hasSetRows = keyspace.apSettings.conflict == .set
     var start = start
     var after: Bytes?
     if let token = query.token {

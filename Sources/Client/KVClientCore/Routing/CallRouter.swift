@@ -69,7 +69,9 @@ enum CallRouter {
     guard call.keyspace == keyspace.id || call.keyspace == .system else { return .switchKeyspace }
     call.keyspace = keyspace.id
     call.mode = keyspace.mode
-    if let problem = call.problemWithMode() { return wrongMode(call, problem, in: keyspace) }
+    if let problem = call.problemWithMode(keyspace.apSettings.conflict) {
+      return wrongMode(call, problem, in: keyspace)
+    }
     if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
     if let planned = call.options.plannedKeyspace, planned != keyspace.id {
       cluster.routes.needsMap = true

@@ -103,6 +103,8 @@ package struct ScanQuery: Sendable {
   package private(set) var cut: ReadCut?
   /// The records after `token` that earlier pages have already fetched.
   private(set) var readAhead: ScanReadAhead?
+  /// See `ScanPage.hasSetRows`.
+  var hasSetRows: Bool = false
 
   package init(
     from: Bytes = Bytes(), to: Bytes? = nil, descending: Bool = false, keysOnly: Bool = false,

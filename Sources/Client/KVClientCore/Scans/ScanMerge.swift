@@ -226,13 +226,15 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   /// The merged page. Valid only when `isDone` is `true`.
   func page(in cut: ReadCut?) -> ScanPage<Element> {
     let isLast = awaitedCount == 0 && heap.isEmpty
-    guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
+    var page = ScanPage(records: records, next: nil)
+    page.hasSetRows = query.hasSetRows
+    guard !isLast, let last = records.last else { return page }
     var token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
     token.cut = cut
     var rest = self
     rest.records = []
     rest.bytes = 0
-    var page = ScanPage(records: records, next: token.encoded())
+    page.next = token.encoded()
     page.cut = cut
     page.readAhead = Element.readAhead(of: rest)
     return page

@@ -41,9 +41,7 @@ struct RecordComparison: Sendable {
 
   /// Returns the record with only its recent values, those above the stable time.
   private func later(_ record: APRecord) -> APRecord {
-    var later = record
-    later.live.removeAll { $0.version.time <= stable }
-    return later
+    APRecord(record.policy).admitted(of: record, stableTime: stable)
   }
 
   /// Builds the operator's report for a difference that a merge cannot resolve. Only values at or

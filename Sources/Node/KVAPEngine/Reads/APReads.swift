@@ -21,6 +21,9 @@ struct APReads: Sendable {
   /// is slow, those requests win, and this time stays low.
   private var usualLatency: (read: TimeAmount, scan: TimeAmount) = (.zero, .zero)
 
+  /// The results of the reads that precede writes. `APReplica` passes them on in each iteration.
+  var forWrites: [(write: UInt64, result: Result<ReadResponse, Failure>)] = []
+
   init(_ random: inout SeededRandom) {
     keys = PendingTable(&random)
     groups = PendingTable(&random)
@@ -77,6 +80,19 @@ struct APReads: Sendable {
       let purpose = QueryPurpose.page(operation: scan, to: own)
       local.submit(.page(range), for: purpose, of: client, using: &shared, into: &outputs)
     }
+  }
+
+  /// Starts the `precedingRead` of a write.
+  mutating func begin(
+    _ request: APRequest, forWrite number: UInt64, on local: inout LocalReplica,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
+    guard case .read(let name) = request.body else { return }
+    let quorum = ReadQuorum(
+      needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: shared.now.instant)
+    let (query, purpose) = startKey(
+      name, of: request, quorum: quorum, for: .write(number), at: local.set.own)
+    local.submit(query, for: purpose, using: &shared, into: &outputs)
   }
 
   /// Returns the query for the next key of a multi-get, or `nil` if no key is left or the multi-get
@@ -203,6 +219,10 @@ struct APReads: Sendable {
         level: result.level, node: own.node, partition: partition, version: result.version,
         clock: clock, responders: result.responders, repaired: result.repaired)
       shared.reply(to: caller, with: .values(result.found, receipt), into: &outputs)
+    case .write(let number):
+      if let response: ReadResponse = result.response {
+        forWrites.append((number, .success(response)))
+      }
     case .part(let number, let position):
       groups[number]?.add(result, at: position)
       guard let caller = groups[number]?.caller else { return }
@@ -318,6 +338,7 @@ struct APReads: Sendable {
         usage.heldReadBytes.release(read.heldBytes)
         switch read.caller {
         case .client(let caller): failures.append((caller, error))
+        case .write(let write): forWrites.append((write, .failure(error)))
         case .part(let group, _):
           if let caller = remove(group: group, counting: &usage) {
             failures.append((caller, error))

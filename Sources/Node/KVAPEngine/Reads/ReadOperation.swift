@@ -28,6 +28,8 @@ struct FinishedRead: Sendable {
   let heldBytes: Int
   let responders: [NodeID]
   var repaired: [NodeID] = []
+  /// The merged record, if the read precedes a write.
+  var response: ReadResponse?
 }
 
 /// A read of one key that this replica coordinates. It accumulates responses until they satisfy the
@@ -41,6 +43,8 @@ struct ReadOperation: Sendable {
     case client(Requester)
     /// One key of a multi-get.
     case part(of: UInt64, position: Int)
+    /// The write with this number. See `APRequest.precedingRead`.
+    case write(UInt64)
   }
 
   /// A replica's answer as it arrives. See `ReadResponse` for the times.
@@ -225,7 +229,12 @@ struct ReadOperation: Sendable {
   private func result(
     _ response: ReadResponse, at time: HybridTime, from responders: [NodeID]
   ) -> FinishedRead {
-    FinishedRead(
+    if case .write = caller {
+      return FinishedRead(
+        caller: caller, level: level, found: FoundValues(values: [], context: Bytes()),
+        version: .zero, heldBytes: heldBytes, responders: responders, response: response)
+    }
+    return FinishedRead(
       caller: caller, level: level, found: response.found(of: name, at: time),
       version: response.version, heldBytes: heldBytes, responders: responders)
   }

@@ -66,8 +66,8 @@ struct ReadResponse: Sendable {
         && !merged.record.live.contains { $0.version == value.version }
     }
     return switch record.policy {
-    case .lastWriteWins: !rest.isEmpty && merged.record.live.isEmpty
-    case .siblings: !rest.isEmpty
+    case .lastWriteWins, .counter: !rest.isEmpty && merged.record.live.isEmpty
+    case .siblings, .set: !rest.isEmpty
     }
   }
 
@@ -78,7 +78,7 @@ struct ReadResponse: Sendable {
     }
     return switch record.policy {
     case .lastWriteWins: record.live.contains { $0.version >= version }
-    case .siblings: record.seen.contains(version)
+    case .siblings, .set, .counter: record.seen.contains(version)
     }
   }
 
@@ -96,9 +96,9 @@ struct ReadResponse: Sendable {
       ?? Version(time: stable, replica: ReplicaID(rawValue: 0))
   }
 
-  /// Returns the values and context for the client. `lastWriteWins` records need no context.
+  /// Returns the values and context for the client. Only `siblings` records need a context.
   func found(of name: KeyName, at time: HybridTime) -> FoundValues {
-    guard record.policy == .lastWriteWins || record.encodedSize <= LeaderlessLimits.recordBytes
+    guard record.policy != .siblings || record.encodedSize <= LeaderlessLimits.recordBytes
     else {
       return oldestSiblings(of: name, at: time)
     }

@@ -5,11 +5,18 @@ internal import KVWire
 
 /// Coordinates the ap writes of one partition.
 ///
-/// After `begin`, a write waits for its sibling count and a quorum of clocks, if it needs them.
+/// After `begin`, a write waits for a read of its key and a quorum of clocks, if it needs them.
 /// `sendReadyWrites` then assigns its version and sends it to the available replicas. The client
 /// gets a reply when the consistency level is met. The write is tracked until every replica has
 /// acknowledged it or has a hint for it.
 struct APWrites: Sendable {
+  enum Start {
+    /// The reply if the write is refused, or the query that counts the key's siblings.
+    case execute(ReplicaAction)
+    /// The write has this number, unless it is ignored. It needs its `precedingRead`, if any.
+    case wait(UInt64?)
+  }
+
   /// Maximum time that a write waits for other nodes' clocks. Without this limit, a write on an
   /// isolated node would wait for seconds, until the dead connections time out. Nothing has been
   /// written when the limit is reached, so the client can safely retry on another node.
@@ -22,7 +29,7 @@ struct APWrites: Sendable {
   private(set) var open: PendingTable<WriteOperation>
   /// The unsent writes in order of arrival. A removed write stays until `sendReadyWrites` runs.
   private(set) var awaitingTimestamp: [UInt64] = []
-  private var assigned: AssignedVersions
+  private var builder: UpdateBuilder
   private var siblings = PendingSiblings()
   private var reserved = ReservedVersions()
   /// The last delivery of each holder that this replica could refuse. Used only for lookups.
@@ -32,12 +39,12 @@ struct APWrites: Sendable {
   init(_ partition: PartitionID, since: HybridTime, _ random: inout SeededRandom) {
     self.partition = partition
     open = PendingTable(&random)
-    assigned = AssignedVersions(since: since)
+    builder = UpdateBuilder(since: since)
   }
 
   var isEmpty: Bool { open.isEmpty }
-  /// Whether `siblings` still tracks values although no write is in progress, which is a leak.
-  var hasLeakedSiblings: Bool { open.isEmpty && !siblings.isEmpty }
+  /// Whether siblings or counters are tracked although no write is in progress, which is a leak.
+  var hasLeakedSiblings: Bool { open.isEmpty && !(siblings.isEmpty && builder.counters.isEmpty) }
   var isFull: Bool { open.count >= APLimits.operations }
   /// Whether `sendReadyWrites` has unsent writes to check.
   var isAnyWaiting: Bool { !awaitingTimestamp.isEmpty }
@@ -62,20 +69,19 @@ struct APWrites: Sendable {
 
   // MARK: Admission
 
-  /// Starts a put or a delete. Returns the reply if the write is refused, or the query that counts
-  /// the key's siblings if the write needs one.
+  /// Starts a put, an increment or a delete.
   mutating func begin(
     _ request: APRequest, for caller: Requester, on local: inout LocalReplica,
     using shared: inout APSharedState, given status: NodeStatus
-  ) -> ReplicaAction? {
-    guard case .write(let name, let value) = request.body else { return nil }
+  ) -> Start {
+    guard case .write(let name, let value) = request.body else { return .wait(nil) }
     if case .held(let write, mayRefuse: true) = request.versioning,
       request.settings.conflict == .siblings
     {
       // A refusal is definite, so a duplicate of the message must not get another verdict.
       let holder = write.version.replica
       if let last = lastRefusable[holder.node], last.replica == holder, last >= write.version {
-        return nil
+        return .wait(nil)
       }
       lastRefusable[holder.node] = write.version
     }
@@ -98,12 +104,13 @@ struct APWrites: Sendable {
       if let failure { throw failure }
       context = try WriteReadiness.context(of: request, for: name, using: &shared, given: status)
     } catch {
-      return .reply(caller, .failed(error))
+      return .execute(.reply(caller, .failed(error)))
     }
 
     let countsFirst = WriteOperation.addsSibling(request, value)
     let phase =
-      countsFirst ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
+      countsFirst || request.settings.conflict.isMergeable
+      ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
     let number = open.insert(
       WriteOperation(
         request: request, name: name, value: value, context: context,
@@ -111,9 +118,36 @@ struct APWrites: Sendable {
         startedAt: shared.now.instant, caller: caller, phase: phase))
     awaitingTimestamp.append(number)
     shared.usage.waitingWriteBytes.add(WriteOperation.requestBytes(name, value))
-    guard countsFirst else { return nil }
+    if request.settings.conflict == .counter, value != nil { builder.counters.open(name) }
+    guard countsFirst else { return .wait(number) }
     siblings.queryStarted(number, name)
-    return .query(.record(name, .siblings), .siblings(operation: number))
+    return .execute(.query(.record(name, .siblings), .siblings(operation: number)))
+  }
+
+  /// Handles the result of a write's `precedingRead`.
+  mutating func readFinished(
+    for number: UInt64, with result: Result<ReadResponse, Failure>, in set: QuorumSet,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
+    switch result {
+    case .success(let found):
+      open[number]?.read(found, recordingIn: &builder, in: set, using: &shared)
+      if MergeableFault.addSkippedIfPresent.isPlanted, open[number]?.result == 1,
+        open[number]?.value != nil
+      {
+        reserve(found.version, for: number, in: set, using: &shared, into: &outputs)
+      }
+    case .failure(let failure): refuse(number, with: failure, using: &shared, into: &outputs)
+    }
+  }
+
+  /// Fails a write that has not been sent.
+  private mutating func refuse(
+    _ number: UInt64, with failure: Failure, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
+    guard let caller: Requester = remove(waiting: number, using: &shared)?.caller else { return }
+    shared.fail(caller, with: failure, into: &outputs)
   }
 
   /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
@@ -131,7 +165,6 @@ struct APWrites: Sendable {
       open[number]?.evicted = evicted
     } catch {
       remove(waiting: number, using: &shared)
-      siblings.cancel(number, operation.name)
       guard case .holder(let version) = caller else {
         return shared.fail(caller, with: error, into: &outputs)
       }
@@ -166,16 +199,18 @@ struct APWrites: Sendable {
         awaitingTimestamp[kept] = number
         kept += 1
       case .abandon:
-        guard let operation = remove(waiting: number, using: &shared) else { continue }
-        siblings.cancel(number, operation.name)
-        guard let caller = operation.caller else { continue }
-        shared.fail(caller, with: APRefusals.notStarted(partition), into: &outputs)
+        refuse(number, with: APRefusals.notStarted(partition), using: &shared, into: &outputs)
       case .reserve(let version):
         reserve(version, for: number, in: set, using: &shared, into: &outputs)
       case .send(let version):
-        guard let update = assign(version, to: number, stable: local.log.stable, using: &shared)
-        else { continue }
-        open[number]?.send(update, on: &local, using: &shared, given: status, into: &outputs)
+        do throws(Failure) {
+          let stable: HybridTime = local.log.stable
+          guard let update = try assign(version, to: number, stable: stable, using: &shared)
+          else { continue }
+          open[number]?.send(update, on: &local, using: &shared, given: status, into: &outputs)
+        } catch {
+          refuse(number, with: error, using: &shared, into: &outputs)
+        }
       }
     }
     awaitingTimestamp.removeLast(awaitingTimestamp.count - kept)
@@ -184,11 +219,10 @@ struct APWrites: Sendable {
   @inline(__always)
   private mutating func assign(
     _ version: Version, to number: UInt64, stable: HybridTime, using shared: inout APSharedState
-  ) -> ReplicaUpdate? {
+  ) throws(Failure) -> ReplicaUpdate? {
     reserved.remove(version)
-    if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
-    let update = open[number]?.assign(
-      version, as: number, stable: stable, recordingIn: &assigned, using: &shared)
+    let update = try open[number]?.assign(
+      version, as: number, stable: stable, recordingIn: &builder, using: &shared)
     if !siblings.isEmpty, open[number]?.addsSibling == true, let name = update?.record.name {
       siblings.assign(version, to: number, name)
     }
@@ -217,6 +251,8 @@ struct APWrites: Sendable {
     requireInvariant(
       !operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
     shared.usage.waitingWriteBytes.release(operation.requestBytes)
+    siblings.cancel(number, operation.name)
+    if operation.isIncrement { builder.counters.close(operation.name) }
     return operation
   }
 
@@ -237,7 +273,7 @@ struct APWrites: Sendable {
     _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
     into outputs: inout NodeOutputs
   ) {
-    open[number]?.storedLocally(number, own: local.set.own, updating: &siblings)
+    open[number]?.storedLocally(number, own: local.set.own, updating: &siblings, &builder.counters)
     finishIfDone(number, on: &local, using: &shared, into: &outputs)
   }
 
@@ -259,9 +295,15 @@ struct APWrites: Sendable {
 
   // MARK: Retries and timeouts
 
+  /// The replica may have left and returned under the same ID, so it continues no counter's run.
+  mutating func epochChanged(clock: HybridTime) {
+    builder.since = clock
+    resend()
+  }
+
   /// Makes the next tick check and resend the sent writes. A smaller set may have acknowledged them
   /// already, a larger one has yet to get them, and replicas ignore the updates of an older epoch.
-  mutating func epochChanged() {
+  mutating func resend() {
     for number in open.numbers where open[number]?.wasSent == true {
       open[number]?.epochChanged()
     }
@@ -339,10 +381,7 @@ struct APWrites: Sendable {
       {
         actions.append(.reply(caller, .failed(failure)))
         open[number]?.caller = nil
-        if !operation.wasSent {
-          remove(waiting: number, using: &shared)
-          siblings.cancel(number, operation.name)
-        }
+        if !operation.wasSent { remove(waiting: number, using: &shared) }
       }
       if now >= operation.retryAt { retryOverloaded(number, into: &actions) }
       if arrived >= operation.retransmitAt {

@@ -23,7 +23,7 @@ struct WriteOperation: Sendable {
   }
 
   enum Phase: Equatable, Sendable {
-    /// Counting the key's existing siblings. Only used in `siblings` keyspaces.
+    /// Counting the key's existing siblings, or waiting for `APRequest.precedingRead`.
     case counting
     /// Waiting for a quorum of clock readings taken after the write arrived.
     case awaitsClocks(round: UInt64)
@@ -36,7 +36,11 @@ struct WriteOperation: Sendable {
   let name: KeyName
   /// The value to write, or `nil` for a delete.
   let value: Bytes?
-  let context: VersionContext?
+  var context: VersionContext?
+  /// The counter that a delete has read.
+  var counter: MergeableCounter?
+  /// See `APReceipt.result`.
+  var result: Int64?
   /// Expired siblings that the write supersedes to make room for its value.
   var evicted = SeenVersions()
   let needed: Int
@@ -75,6 +79,7 @@ struct WriteOperation: Sendable {
   var awaitsClocks: Bool { if case .awaitsClocks = phase { true } else { false } }
   /// Approximate memory used while the write waits for its version, in bytes.
   var requestBytes: Int { Self.requestBytes(name, value) }
+  var isIncrement: Bool { request.settings.conflict == .counter && value != nil }
   var addsSibling: Bool { Self.addsSibling(request, value) }
 
   /// Most writes are too young for any timer. It is `mutating` only to avoid a copy of the write.
@@ -95,6 +100,29 @@ struct WriteOperation: Sendable {
   @inline(__always)
   func hasResponded(_ replica: ReplicaID) -> Bool {
     stored.contains(replica) || missing.contains(replica)
+  }
+
+  /// Continues after `APRequest.precedingRead`.
+  mutating func read(
+    _ found: ReadResponse, recordingIn builder: inout UpdateBuilder, in set: QuorumSet,
+    using shared: inout APSharedState
+  ) {
+    startedAt = shared.now.instant
+    if isIncrement {
+      builder.counters.merge(found, of: name)
+    } else {
+      result = found.record.visibleValues(at: shared.clocks.expiryTime()).isEmpty ? 0 : 1
+      if found.record.policy == .counter {
+        counter = found.record.counter
+      } else {
+        context = VersionContext(found.record, stableTime: found.stable)
+      }
+    }
+    // The responses to a read at the write's level have carried the replicas' clocks.
+    let hasClocks: Bool =
+      !isIncrement && WriteReadiness.clockLevel(of: request, using: shared) == request.level
+    phase =
+      hasClocks ? .awaitsTime : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
   }
 
   // MARK: Sending
@@ -139,23 +167,29 @@ struct WriteOperation: Sendable {
   @inline(__always)
   mutating func assign(
     _ version: Version, as number: UInt64, stable: HybridTime,
-    recordingIn assigned: inout AssignedVersions, using shared: inout APSharedState
-  ) -> ReplicaUpdate {
+    recordingIn builder: inout UpdateBuilder, using shared: inout APSharedState
+  ) throws(Failure) -> ReplicaUpdate {
     let current = phase
     requireInvariant(
       current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
+    let record: KeyedRecord
+    var seenThrough: HybridTime = context?.stableTime ?? .zero
+    if case .held(let write, _) = request.versioning {
+      record = write.record
+    } else {
+      let own: APRecord = try builder.record(
+        of: &self, as: version, stable: stable, from: shared.clocks.expiryTime(),
+        runMilliseconds: shared.limits.counterRunMilliseconds)
+      record = KeyedRecord(name, own)
+    }
+    if MergeableFault.removeByTime.isPlanted, record.record.policy == .set, value == nil {
+      seenThrough = version.time
+    }
     shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
-    if case .held(let write, _) = request.versioning {
-      return ReplicaUpdate(
-        operation: number, record: write.record, stableTime: write.stableTime,
-        isPeriodic: request.settings.isPeriodic)
-    }
-    let start = shared.clocks.expiryTime()
     return ReplicaUpdate(
-      operation: number,
-      record: KeyedRecord(name, makeRecord(&assigned, stable: stable, from: start)),
-      stableTime: context?.stableTime ?? .zero, isPeriodic: request.settings.isPeriodic)
+      operation: number, record: record, stableTime: seenThrough,
+      isPeriodic: request.settings.isPeriodic)
   }
 
   /// Sends the write to the available replicas, and appends it to the local log.
@@ -193,21 +227,6 @@ struct WriteOperation: Sendable {
     replyIfDecided(for: local.partition, in: set, using: &shared, into: &outputs)
   }
 
-  /// Builds the record that represents this write alone, before it is merged with existing data.
-  /// A time to live counts from `start`.
-  @inline(__always)
-  private func makeRecord(
-    _ assigned: inout AssignedVersions, stable: HybridTime, from start: HybridTime
-  ) -> APRecord {
-    let written = VersionedValue(version, value, expiry: request.expiry(from: start))
-    let policy = request.settings.conflict
-    guard policy == .siblings else { return APRecord(policy, live: [written]) }
-    let before = assigned.recordAssignment(name, version.time, stable: stable)
-    var record = APRecord(sibling: written, claimingAfter: before, context: context)
-    record.seen.formUnion(evicted)
-    return record
-  }
-
   /// Makes a retransmission due. It includes the skipped replicas, which the new quorum may need.
   mutating func epochChanged() {
     retransmitAt = .zero
@@ -237,7 +256,8 @@ struct WriteOperation: Sendable {
   }
 
   mutating func storedLocally(
-    _ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings
+    _ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings,
+    _ counters: inout OpenCounters
   ) {
     let current = phase
     let wasDurable = isDurable
@@ -246,6 +266,7 @@ struct WriteOperation: Sendable {
       "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
+    if isIncrement { counters.close(name) }
     if !stored.contains(own) { stored.prepend(own) }
     if APEngineFault.hintCountedAsCopy.isPlanted {
       for replica in hinted { stored.append(replica) }
@@ -278,9 +299,11 @@ struct WriteOperation: Sendable {
 
   @inline(__always)
   func receipt(_ partition: PartitionID, _ set: QuorumSet, clock: HybridTime) -> APReceipt {
-    APReceipt(
+    var receipt = APReceipt(
       level: request.level, node: set.own.node, partition: partition, version: version,
       clock: clock, responders: stored.map(\.node), isSynced: !request.settings.isPeriodic)
+    receipt.result = result
+    return receipt
   }
 
   /// Whether the write is durable locally and no further response is expected.

@@ -20,23 +20,31 @@ struct APRoute: Sendable {
     _ keyspace: KeyspaceDescriptor, _ key: Bytes, _ mutation: KeyMutation, _ request: Request,
     partition: PartitionID, now: Instant
   ) -> RequestRouter.Route {
-    if let problem = mutation.problemWithoutConsensus { return refuse(problem) }
+    let policy: ConflictPolicy = keyspace.apSettings.conflict
+    let hasContext: Bool = request.apOptions?.context?.isEmpty == false
+    if let problem: String = policy.problem(
+      with: mutation, of: key, hasContext: hasContext,
+      hasTimeToLive: request.apOptions?.timeToLive != nil)
+    {
+      return refuse(problem)
+    }
+    var amount: Int64 = 0
     let value: Bytes?
     switch mutation {
     case .put(let put): value = put.value
     case .delete: value = nil
-    case .add, .append: return refuse("ap keyspaces do not support \(mutation.name)")
+    case .add(let add):
+      value = Bytes()
+      amount = add.delta
+    case .append: return refuse("ap keyspaces do not support \(mutation.name)")
     }
     let level = level(of: request, keyspace)
     if let problem = level.problem(in: .ap, isWrite: true) { return refuse(problem) }
-    if value == nil, keyspace.apSettings.conflict == .siblings,
-      request.apOptions?.context?.isEmpty ?? true
-    {
-      return refuse(Self.deleteWithoutContext)
-    }
-    return .partition(
-      partition,
-      apRequest(.write(KeyName(keyspace.id, key), value), keyspace, level, request, now: now))
+    if value == nil, policy == .siblings, !hasContext { return refuse(Self.deleteWithoutContext) }
+    var write: APRequest = apRequest(
+      .write(KeyName(keyspace.id, key), value), keyspace, level, request, now: now)
+    write.amount = amount
+    return .partition(partition, write)
   }
 
   func read(
@@ -45,10 +53,17 @@ struct APRoute: Sendable {
   ) -> RequestRouter.Route {
     let level = level(of: request, keyspace)
     if let problem = level.problem(in: .ap, isWrite: false) { return refuse(problem) }
+    let policy: ConflictPolicy = keyspace.apSettings.conflict
     let body: APRequest.Body
     switch command {
-    case .get(_, let key): body = .read(KeyName(keyspace.id, key))
-    case .multiGet(_, let keys): body = .multiGet(keys.map { KeyName(keyspace.id, $0) })
+    case .get(_, let key):
+      if let problem: String = policy.problem(reading: key, at: level) { return refuse(problem) }
+      body = .read(KeyName(keyspace.id, key))
+    case .multiGet(_, let keys):
+      for key in keys {
+        if let problem: String = policy.problem(reading: key, at: level) { return refuse(problem) }
+      }
+      body = .multiGet(keys.map { KeyName(keyspace.id, $0) })
     case .scan(let scan):
       let range = RecordRange(
         keyspace.id, from: scan.from, to: scan.to, descending: scan.descending,

@@ -9,6 +9,9 @@ enum MetaValidation {
     switch command {
     case .createPinnedKeyspace(let name), .createHistoryKeyspace(let name, _):
       return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
+    case .createKeyspace(_, _, let quorum)
+    where quorum.conflict.isMergeable && map.version < .sixth:
+      return RequestRouter.needs(.sixth)
     case .createKeyspace(let name, _, let quorum):
       return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)
     case .addMember(let new):
@@ -24,6 +27,10 @@ enum MetaValidation {
     case .setSloppy(let name, _) where map.keyspace(named: name)?.mode == .cp:
       return Refusals.malformed(
         "keyspace '\(name)' has mode cp, and only an ap keyspace can be sloppy")
+    case .setSloppy(let name, let isSloppy):
+      var settings: APSettings? = map.keyspace(named: name)?.apSettings
+      settings?.isSloppy = isSloppy
+      return settings?.problem.map(Refusals.malformed)
     case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
       return Refusals.malformed(
         "invalid replication factor \(factor): expected 1 to"

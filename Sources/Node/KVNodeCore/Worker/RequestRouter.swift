@@ -78,7 +78,8 @@ struct RequestRouter: Sendable {
   private var plainKeyspaces: [KeyspaceID] = []
   /// An ap keyspace that a restore is swapping. It has no log in which a fence could be set.
   private var fencedKeyspace: KeyspaceID?
-  private var hasPinnedKeyspaces = false
+  /// Whether no keyspace is pinned or has sets.
+  private var hashesWholeKeys: Bool = true
   private(set) var histories: HistoryKeyspaces
   /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
@@ -98,7 +99,9 @@ struct RequestRouter: Sendable {
     self.map = map
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
-    hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
+    hashesWholeKeys = map.keyspaces.allSatisfy {
+      $0.pinnedPartition == nil && $0.apSettings.conflict != .set
+    }
     histories.update(map)
     let swapped = map.staged?.isSwapping == true ? map.staged?.replaced : nil
     fencedKeyspace = map.keyspaces.first { $0.id == swapped && $0.mode == .ap }?.id
@@ -124,7 +127,7 @@ struct RequestRouter: Sendable {
   }
 
   private func group(of key: Bytes, in id: KeyspaceID) -> GroupID {
-    guard hasPinnedKeyspaces, let keyspace = descriptor(of: id) else {
+    guard !hashesWholeKeys, let keyspace = descriptor(of: id) else {
       return GroupID(partition: partition(of: key))
     }
     return GroupID(partition: keyspace.partition(of: key, partitions: partitions))
@@ -180,7 +183,8 @@ struct RequestRouter: Sendable {
       let keyspace = descriptor(of: id), keyspace.mode == .ap, id != fencedKeyspace
     {
       let route = apRoute.write(
-        keyspace, key, mutation, request, partition: partition(of: key), now: now)
+        keyspace, key, mutation, request,
+        partition: keyspace.partition(of: key, partitions: partitions), now: now)
       return keyspace.apSettings.isSloppy ? HolderRouter.route(route, on: node, by: map) : route
     }
     var sagaVersion: ClusterVersion?

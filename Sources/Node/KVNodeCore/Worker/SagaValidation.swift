@@ -50,6 +50,9 @@ enum SagaValidation {
       if keyspace?.hasHistory == true {
         return Refusals.wrongMode("saga steps cannot use a history keyspace: use a transaction")
       }
+      if keyspace?.isMergeable == true {
+        return Refusals.wrongMode("saga steps cannot use a counter or a set keyspace")
+      }
       guard (keyspace?.keepsSiblings == true) == (step.context != nil) else {
         return Refusals.wrongMode(
           "a saga step needs a context if its keyspace keeps siblings, and otherwise must have none"

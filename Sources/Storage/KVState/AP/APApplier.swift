@@ -350,7 +350,7 @@ struct APApplier {
     state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
     if record.isEmpty {
       batch.delete(key: Bytes(scratch.key.bytes))
-    } else if record.policy == .siblings {
+    } else if record.policy != .lastWriteWins {
       batch.rewrite(key: Bytes(scratch.key.bytes), record)
     } else {
       batch.put(key: Bytes(scratch.key.bytes), record)

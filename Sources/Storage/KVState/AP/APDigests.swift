@@ -13,7 +13,7 @@ struct APDigests {
   }
 
   /// Hashes a key and those versions of its record that are later than `stableTime`. Values are
-  /// omitted, because a version uniquely identifies its value.
+  /// omitted, because a version uniquely identifies its value. A counter is hashed as a whole.
   mutating func digest(of name: KeyName, _ record: APRecord, after stableTime: HybridTime)
     -> RecordDigest
   {
@@ -23,8 +23,9 @@ struct APDigests {
       value.version.encode(into: &writer)
       writer.append(value.value == nil)
       writer.append(value.expiry.rawValue)
+      if record.policy == .counter { writer.append(raw: value.value ?? Bytes()) }
     }
-    if record.policy == .siblings { record.seen.encode(into: &writer) }
+    if record.policy != .lastWriteWins { record.seen.encode(into: &writer) }
     let hash = unsafe writer.bytes.withUnsafeBytes { unsafe XXH3.hash128($0) }
     return RecordDigest(low: hash.low, high: hash.high)
   }
@@ -48,8 +49,8 @@ struct RecentRecord {
   var due: PurgeTime?
   /// Size of the key and record, in bytes.
   var bytes: UInt32
-  /// For `siblings` only: the record's recent versions (above the stable time), without their
-  /// values. Used to recompute `slot` and `digest` when the stable time advances.
+  /// The record's versions above the stable time without their values, or a whole counter. Used to
+  /// recompute `slot` and `digest` when that time advances. It is `nil` for `lastWriteWins`.
   var outline: APRecord?
 
   /// Summarizes the versions later than the replica's `stableTime`. Returns `nil` if there
@@ -65,9 +66,13 @@ struct RecentRecord {
     version = record.live.last?.version ?? .zero
     due = PurgeTime(record)
     bytes = record.hintedBytes(name)
-    guard record.policy == .siblings else { return }
+    guard record.policy != .lastWriteWins else { return }
+    guard record.policy != .counter else {
+      outline = record
+      return
+    }
     outline = APRecord(
-      .siblings,
+      record.policy,
       live: record.live.filter { $0.version.time > stableTime }.map {
         VersionedValue($0.version, Bytes(), expiry: $0.expiry)
       }, seen: record.seen)
@@ -108,6 +113,11 @@ struct PurgeTime: Equatable {
 
   /// Returns `nil` if the record is empty or has a value that never expires.
   init?(_ record: APRecord) {
+    if record.policy == .counter {
+      guard let end: HybridTime = record.counter.purgeTime, end > .zero else { return nil }
+      time = end
+      return
+    }
     time = record.seen.latest
     for value in record.live {
       if value.value != nil {
@@ -129,6 +139,8 @@ extension APRecord {
 
   /// The earliest timestamp after `stableTime` in `live` or `seen`, or `nil` if there is none.
   fileprivate func earliest(after stableTime: HybridTime) -> HybridTime? {
+    // A counter does not show the versions that later ones have replaced.
+    if policy == .counter { return latest > stableTime ? stableTime.next : nil }
     var earliest = live.first { $0.version.time > stableTime }?.version.time
     // `seen` is already trimmed, so it starts at or after `stableTime`.
     if let after = seen.earliest { earliest = min(earliest ?? after.next, after.next) }

@@ -46,7 +46,7 @@ struct KeyJournal {
     let latest: HybridTime = record.latest
     guard latest > floor else { return }
     let second: HybridTime = latest.wholeSecond
-    let section: JournalRow.Section = record.policy == .siblings ? .siblings : .lastWriteWins
+    let section: JournalRow.Section = record.policy == .lastWriteWins ? .lastWriteWins : .siblings
     if section == .lastWriteWins, replaced > floor, replaced.wholeSecond == second { return }
     let at = Int(section.rawValue) - 1
     if open[at].second != second || open[at].value.count >= Self.rowBytes {

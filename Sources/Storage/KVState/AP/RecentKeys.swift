@@ -73,7 +73,7 @@ struct RecentKeys {
       guard !element.isFree, let due = element.record.due, due.isDeletion, due.time < time else {
         return nil
       }
-      return (element.name, element.record.outline == nil ? .lastWriteWins : .siblings, due)
+      return (element.name, element.record.outline?.policy ?? .lastWriteWins, due)
     }
   }
 

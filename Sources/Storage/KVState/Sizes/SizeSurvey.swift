@@ -32,9 +32,7 @@ package struct SizeSurvey: Sendable {
         let bytes = keyBytes + ((try? RecordFormat.decode(stored))?.value.count ?? 0)
         return DataSize(keys: self == .cpRecords ? 1 : 0, bytes: UInt64(bytes))
       }
-      guard let record = try? APRecord(decoding: stored),
-        record.live.contains(where: { $0.value != nil })
-      else { return DataSize() }
+      guard let record = try? APRecord(decoding: stored), record.hasValue else { return DataSize() }
       return DataSize(keys: 1, bytes: UInt64(keyBytes + record.valueBytes))
     }
   }
