@@ -7,7 +7,7 @@ package import KVBase
 /// | u8 | format 1 and policy: 0x11 `lastWriteWins`, 0x12 `siblings`, 0x13 `counter`, 0x14 `set` |
 /// | `lastWriteWins` | u8 flags (1: tombstone), version, u64 expiry, then the value |
 /// | `siblings` | u32 count, each value (version, u64 expiry, length, bytes), then `seen` |
-/// | `counter` | the `MergeableCounter` |
+/// | `counter` | the `EncodedCounter` |
 /// | `set` | as `siblings` |
 ///
 /// The value of a `lastWriteWins` record comes last and has no length prefix, so that the bytes of
@@ -90,7 +90,7 @@ extension APRecord {
     self.init(policy)
     switch policy {
     case .lastWriteWins: live = try Self.last(from: &reader)
-    case .counter: live = try MergeableCounter.live(decoding: reader.readRest())
+    case .counter: live = try EncodedCounter.live(decoding: reader.readRest())
     case .siblings, .set:
       live = try Self.siblings(from: &reader)
       seen = try SeenVersions(from: &reader)

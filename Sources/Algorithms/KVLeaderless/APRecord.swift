@@ -65,12 +65,16 @@ package struct APRecord: Hashable, Sendable {
 
   /// The state of a `counter` record.
   package var counter: MergeableCounter {
-    live.first?.value.map(MergeableCounter.init(validated:)) ?? MergeableCounter()
+    encodedCounter.map { MergeableCounter($0) } ?? MergeableCounter()
+  }
+
+  private var encodedCounter: EncodedCounter? {
+    live.first?.value.map(EncodedCounter.init(validated:))
   }
 
   /// Whether the record has a value, which may have expired.
   package var hasValue: Bool {
-    policy == .counter ? counter.exists : live.contains { $0.value != nil }
+    policy == .counter ? encodedCounter?.exists == true : live.contains { $0.value != nil }
   }
 
   /// Whether the record has no values, tombstones or seen versions. The key may still have had
@@ -221,8 +225,10 @@ package struct APRecord: Hashable, Sendable {
   /// - the runs of a counter that have ended, which it folds into the base.
   package mutating func trim(through stableTime: HybridTime, purge: PurgePoints = PurgePoints()) {
     if policy == .counter {
+      guard encodedCounter?.needsFolding(through: stableTime) == true else { return }
       var counter: MergeableCounter = counter
-      if counter.fold(through: stableTime) { live = counter.live }
+      counter.fold(through: stableTime)
+      live = counter.live
       return
     }
     if live.contains(where: { $0.version.time <= stableTime && $0.isPurgeable(purge) }) {

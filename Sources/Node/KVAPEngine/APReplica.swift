@@ -57,16 +57,18 @@ struct APReplica: Sendable {
   // MARK: Replica set
 
   mutating func update(_ set: QuorumSet, clock: HybridTime, random: inout SeededRandom) {
+    // The replica may return under the same ID, with a copy that lacks some of its own writes.
+    if hasLeft || set.isCopying { writes.forgetWrites(through: clock) }
     if local.update(set, &random) {
       // An anti-entropy round is valid only for the replica set that it started with.
       antiEntropy.abandonRound()
-      writes.epochChanged(clock: clock)
+      writes.epochChanged()
     }
     reads.quorumEpoch = set.quorumEpoch
   }
 
   mutating func leave(to successors: QuorumSet? = nil) {
-    if local.leave(to: successors) { writes.resend() }
+    if local.leave(to: successors) { writes.epochChanged() }
     antiEntropy.abandonRound()
   }
 
@@ -302,9 +304,9 @@ struct APReplica: Sendable {
       reads.end(scan: scan, at: boundary)
     }
     switch (purpose, response.result) {
-    case (.siblings(let operation), .record(let record)):
+    case (.write(let operation), .record(let record)):
       let stored = ReadResponse(replica: set.own, record: record, stable: stable)
-      writes.siblingsCounted(for: operation, from: stored, in: set, using: &shared, into: &outputs)
+      writes.localRecordRead(for: operation, from: stored, in: set, using: &shared, into: &outputs)
     case (.read(let operation, let replica, _), .record(let record)) where replica == set.own:
       let answer = ReadOperation.Answer(
         operation: operation, replica: replica, record: record, stable: stable,

@@ -77,13 +77,18 @@ package struct APRequest: Sendable {
     }
   }
 
-  /// The read with which a write to a counter or a set starts. An increment needs only this
-  /// replica's record. Any other write supersedes the writes that a read at its level finds.
+  var isIncrement: Bool {
+    if settings.conflict == .counter, case .write(_, _?) = body { true } else { false }
+  }
+
+  /// The read with which a write to a set or a counter's delete starts. The write supersedes the
+  /// writes that it finds.
   var precedingRead: APRequest? {
-    guard settings.conflict.isMergeable, case .write(let name, let value) = body else { return nil }
+    guard settings.conflict.isMergeable, !isIncrement, case .write(let name, _) = body else {
+      return nil
+    }
     var read: APRequest = self
     read.body = .read(name)
-    if settings.conflict == .counter, value != nil { read.level = .one }
     return read
   }
 

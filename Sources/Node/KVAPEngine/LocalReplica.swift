@@ -237,7 +237,7 @@ struct LocalReplica: Sendable {
     guard latest > (APEngineFault.fenceIgnored.isPlanted ? .zero : log.fence),
       shared.clocks.observe(latest)
     else { return .refused }
-    if update.record.record.hasValue, status.declinesValues(sharedWith: set.replicas) {
+    if status.declinesValues(sharedWith: set.replicas), update.record.record.hasValue {
       return .refused
     }
     guard !status.isLogFull, !status.isUnderPressure, !isBacklogFull(using: shared, given: status)

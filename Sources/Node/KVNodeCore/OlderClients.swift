@@ -7,17 +7,17 @@ internal import KVWire
 /// Keeps the additions of cluster version 6 from clients of protocol 11, which would reject or
 /// misread them.
 enum OlderClients {
-  /// Returns the error for a backup that would lack the revocations.
+  /// Returns the error for a backup that would lack the revocations, or the counters and sets.
   @inline(never) static func refusal(
     of request: Request, from client: ConnectionID, _ host: inout Host
   ) -> Failure? {
     guard request.method == .backup, host.newestVersion(of: client) < .sixth,
-      !host.map.access.revocations.isEmpty
+      !host.map.access.revocations.isEmpty || host.map.keyspaces.contains(where: \.isMergeable)
     else { return nil }
     return Failure(
       .unimplemented, .wrongMode, notStarted: true,
-      "this client is too old to back up a cluster from which a user or node was removed: "
-        + "upgrade the client")
+      "this client is too old to back up a cluster from which a user or node was removed, or "
+        + "that has a counter or set keyspace: upgrade the client")
   }
 
   /// Adapts the results of transactions. It must follow the last reply of an event loop iteration.
@@ -64,6 +64,8 @@ enum OlderClients {
     switch reply {
     case .map(var view):
       view.map.version = min(view.map.version, version)
+      view.map.keyspaces.removeAll(where: \.isMergeable)
+      if view.map.staged?.descriptor.isMergeable == true { view.map.staged = nil }
       reply = .map(view)
     case .admin(.access(var report)):
       report.table.revocations = Revocations()

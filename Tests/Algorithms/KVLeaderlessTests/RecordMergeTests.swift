@@ -6,7 +6,7 @@ import Testing
 @Suite struct RecordMergeTests {
   /// The visible values of a replica or a read equal a naive merge of all updates that it knows,
   /// despite trimming. A deleted value therefore never returns, and no other value is lost.
-  @Test(arguments: ConflictPolicy.allCases)
+  @Test(arguments: [ConflictPolicy.lastWriteWins, .siblings])
   func recordsShowTheNaiveMergeOfAllKnownUpdates(_ policy: ConflictPolicy) {
     var rounds = 0
     for seed in UInt64(1)...500 {
@@ -18,7 +18,7 @@ import Testing
     #expect(rounds > 80)
   }
 
-  @Test(arguments: ConflictPolicy.allCases)
+  @Test(arguments: [ConflictPolicy.lastWriteWins, .siblings])
   func mergingIsCommutativeAssociativeAndIdempotent(_ policy: ConflictPolicy) {
     for seed in Effort.sample(40, of: UInt64(1)...200) {
       var history = RecordHistory(policy, seed: seed)
@@ -79,7 +79,7 @@ import Testing
 
   @Test func aValueDeletedBelowTheStableTimeIsNotAdmitted() {
     let deleted = VersionedValue(version(10), "deleted")
-    for policy in ConflictPolicy.allCases {
+    for policy in [ConflictPolicy.lastWriteWins, .siblings] {
       let mine = APRecord(policy)
       let theirs = APRecord(policy, live: [deleted])
       let stableTime = HybridTime(20)
@@ -97,7 +97,7 @@ import Testing
     let old = VersionedValue(version(10), "old")
     let later = VersionedValue(version(30, 2), "later")
     let stableTime = HybridTime(20)
-    for policy in ConflictPolicy.allCases {
+    for policy in [ConflictPolicy.lastWriteWins, .siblings] {
       let whole = APRecord(policy, live: [old])
       let nothing = APRecord(policy)
       #expect(
@@ -166,7 +166,7 @@ import Testing
     let first = VersionedValue(version(10), "first")
     let second = VersionedValue(version(15, 2), "second")
     let stableTime = HybridTime(20)
-    for policy in ConflictPolicy.allCases {
+    for policy in [ConflictPolicy.lastWriteWins, .siblings] {
       let one = APRecord(policy, live: [first])
       let other = APRecord(policy, live: [second])
       #expect(

@@ -34,7 +34,7 @@ import Testing
     Case(
       keyspace: "carts", operation: .mutate(key: "k", .add(delta: 1)),
       advice:
-        "do not support counters: store each writer's count under a separate key, "
+        "does not support counters: use an ap keyspace with the conflict policy 'counter', "
         + "or use a cp keyspace"
     ),
     Case(

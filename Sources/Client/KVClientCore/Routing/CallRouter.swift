@@ -10,6 +10,7 @@ enum CallRouter {
     case .map: call.route = .anyone
     case .meta:
       guard cluster.routes.hasMap else { return .awaitMap }
+      if let step = checkVersion(&call, cluster.routes.clusterVersion) { return step }
       call.route = .group(0)
     case .routed(let request, _): return resolve(&call, to: request.destination, in: &cluster)
     case .endSessions: return .endSessions
@@ -184,6 +185,9 @@ enum CallRouter {
       return tooEarly(
         &call,
         text + "; until then, use \"number\" for integers, or quote the value to compare bytes")
+    case .meta:
+      return tooEarly(
+        &call, TransactionRefusal.text(needing: .sixth, for: "a counter or set keyspace"))
     default: break
     }
     return tooEarly(&call, TransactionRefusal.text(needing: call.requiredVersion))

@@ -60,6 +60,7 @@ struct AntiEntropyMember: Sendable {
 
   mutating func abandonRound() {
     driver.abandon()
+    scrubs.abandon()
     repaired = .zero
     unconfirmed = UnconfirmedCommit()
   }

@@ -45,17 +45,21 @@ struct RecordComparison: Sendable {
   }
 
   /// Builds the operator's report for a difference that a merge cannot resolve. Only values at or
-  /// below the stable time are considered. The report shows the newest of them and lists the nodes
-  /// that have it and the nodes that do not.
+  /// below the stable time are considered. The report shows the newest of them, or the most common
+  /// state of a counter, and lists the nodes that have it and the nodes that do not.
   func undecided(_ answers: ReplicaResponses<FetchedRecords>) -> UndecidedRecord {
-    let earlier = records.map { $0.live.filter { $0.version.time <= stable } }
-    var most = 0
-    for at in records.indices
-    where (earlier[most].last?.version ?? .zero, earlier[most].count)
-      < (earlier[at].last?.version ?? .zero, earlier[at].count)
-    {
-      most = at
+    var earlier = records.map { $0.live.filter { $0.version.time <= stable } }
+    let bases: [MergeableCounter.Total] = records.filter { $0.policy == .counter }.map(
+      \.counter.base)
+    // A counter has only its latest version, and its replicas agree on the base despite later ones.
+    if bases.contains(where: { $0 != bases[0] }) { earlier = bases.map(\.asValues) }
+    func rank(_ at: Int) -> (Int, Version, Int) {
+      let copies: Int =
+        bases.isEmpty || earlier[at].isEmpty ? 0 : earlier.count { $0 == earlier[at] }
+      return (copies, earlier[at].last?.version ?? .zero, earlier[at].count)
     }
+    var most = 0
+    for at in records.indices where rank(most) < rank(at) { most = at }
     let nodes = answers.values.map(\.replica.node)
     let own = answers.values[0].replica
     return UndecidedRecord(

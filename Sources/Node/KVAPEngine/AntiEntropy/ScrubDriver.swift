@@ -28,7 +28,7 @@ struct ScrubDriver: Sendable {
     /// were read, and must be sent with them.
     case transfer(UInt64, [KeyedRecord], ReplicaID, stable: HybridTime)
     case done(RepairStep)
-    /// The step failed because these replicas did not respond in time.
+    /// The step failed because these replicas did not respond in time, or was abandoned.
     case failed([ReplicaID])
   }
 
@@ -41,6 +41,8 @@ struct ScrubDriver: Sendable {
     case transferring([ReplicaID])
     /// Waiting for the rate limit, or before a retry.
     case pausing
+    /// The next tick fails the step.
+    case abandoned
   }
 
   /// The sorted keys of a range whose checksums differ between replicas. All of these keys have
@@ -113,6 +115,12 @@ struct ScrubDriver: Sendable {
     return [.sum(self.number, ScrubRange(command.keyspace, after: command.after), replicas)]
   }
 
+  /// Ends the step, because the replica set has changed. The step could otherwise pass on a record
+  /// of a lost replica under the new epoch, and reach only some replicas before a round commits.
+  mutating func abandon() {
+    if !isIdle { phase = .abandoned }
+  }
+
   /// Resumes a paused step when the rate limit allows, and fails the step if a replica has not
   /// responded in time. A message may be in flight for `delay`.
   mutating func tick(delay: TimeAmount = .zero, now: Instant) -> [Action] {
@@ -120,6 +128,9 @@ struct ScrubDriver: Sendable {
     switch phase {
     case .idle: return []
     case .pausing: return proceed(now: now)
+    case .abandoned:
+      phase = .idle
+      return [.failed([])]
     case .summing(let answers), .listing(let answers): answered = answers.values.map(\.replica)
     case .fetching(let answers): answered = answers.values.map(\.replica)
     case .transferring(let left): answered = replicas.filter { !left.contains($0) }

@@ -34,6 +34,8 @@ struct ScrubMember: Sendable {
 
   var isIdle: Bool { driver.isIdle }
 
+  mutating func abandon() { driver.abandon() }
+
   // MARK: Steps
 
   /// Starts one step of a client's repair request, comparing the replicas that are reachable.
@@ -115,7 +117,10 @@ struct ScrubMember: Sendable {
         actions.append(.send(.merge(transfer: transfer, records), to: replica, stable: stable))
       case .done(let step): end(step, using: &shared, into: &actions)
       case .failed(let silent):
-        end(APRefusals.repairTimedOut(partition, silent), using: &shared, into: &actions)
+        let failure: Failure =
+          silent.isEmpty
+          ? APRefusals.notStarted(partition) : APRefusals.repairTimedOut(partition, silent)
+        end(failure, using: &shared, into: &actions)
       }
     }
     return actions

@@ -8,8 +8,8 @@ enum QueryPurpose: Sendable {
   /// A read coordinated by this replica or by another one.
   case read(operation: UInt64, to: ReplicaID, known: Version)
   case page(operation: UInt64, to: ReplicaID)
-  /// Counts a key's existing siblings before a write that may add one.
-  case siblings(operation: UInt64)
+  /// The local record, before an increment or a write that may add a sibling.
+  case write(operation: UInt64)
   case sums(round: UInt64, to: ReplicaID)
   case outlines(round: UInt64, to: ReplicaID)
   case records(round: UInt64, to: ReplicaID)
@@ -21,7 +21,7 @@ enum QueryPurpose: Sendable {
   /// `NodeLimits.readQueries`.
   fileprivate var isRead: Bool {
     switch self {
-    case .read, .page, .siblings: true
+    case .read, .page, .write: true
     case .sums, .outlines, .records, .digests, .hints, .hintRecords: false
     }
   }

@@ -11,7 +11,7 @@ internal import KVWire
 /// acknowledged it or has a hint for it.
 struct APWrites: Sendable {
   enum Start {
-    /// The reply if the write is refused, or the query that counts the key's siblings.
+    /// The reply if the write is refused, or the query for the local record that it needs.
     case execute(ReplicaAction)
     /// The write has this number, unless it is ignored. It needs its `precedingRead`, if any.
     case wait(UInt64?)
@@ -108,6 +108,7 @@ struct APWrites: Sendable {
     }
 
     let countsFirst = WriteOperation.addsSibling(request, value)
+    let isIncrement: Bool = request.isIncrement
     let phase =
       countsFirst || request.settings.conflict.isMergeable
       ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
@@ -118,10 +119,9 @@ struct APWrites: Sendable {
         startedAt: shared.now.instant, caller: caller, phase: phase))
     awaitingTimestamp.append(number)
     shared.usage.waitingWriteBytes.add(WriteOperation.requestBytes(name, value))
-    if request.settings.conflict == .counter, value != nil { builder.counters.open(name) }
-    guard countsFirst else { return .wait(number) }
-    siblings.queryStarted(number, name)
-    return .execute(.query(.record(name, .siblings), .siblings(operation: number)))
+    guard countsFirst || isIncrement else { return .wait(number) }
+    if isIncrement { builder.counters.open(name) } else { siblings.queryStarted(number, name) }
+    return .execute(.query(.record(name, request.settings.conflict), .write(operation: number)))
   }
 
   /// Handles the result of a write's `precedingRead`.
@@ -131,7 +131,7 @@ struct APWrites: Sendable {
   ) {
     switch result {
     case .success(let found):
-      open[number]?.read(found, recordingIn: &builder, in: set, using: &shared)
+      open[number]?.read(found, in: set, using: &shared)
       if MergeableFault.addSkippedIfPresent.isPlanted, open[number]?.result == 1,
         open[number]?.value != nil
       {
@@ -150,9 +150,19 @@ struct APWrites: Sendable {
     shared.fail(caller, with: failure, into: &outputs)
   }
 
+  mutating func localRecordRead(
+    for number: UInt64, from stored: ReadResponse, in set: QuorumSet,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
+    guard stored.record.policy == .counter else {
+      return siblingsCounted(for: number, from: stored, in: set, using: &shared, into: &outputs)
+    }
+    open[number]?.read(stored, recordingIn: &builder.counters, in: set, using: &shared)
+  }
+
   /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
   /// not in the record yet count too.
-  mutating func siblingsCounted(
+  private mutating func siblingsCounted(
     for number: UInt64, from stored: ReadResponse, in set: QuorumSet,
     using shared: inout APSharedState, into outputs: inout NodeOutputs
   ) {
@@ -295,15 +305,12 @@ struct APWrites: Sendable {
 
   // MARK: Retries and timeouts
 
-  /// The replica may have left and returned under the same ID, so it continues no counter's run.
-  mutating func epochChanged(clock: HybridTime) {
-    builder.since = clock
-    resend()
-  }
+  /// See `UpdateBuilder.since`.
+  mutating func forgetWrites(through time: HybridTime) { builder.since = time }
 
   /// Makes the next tick check and resend the sent writes. A smaller set may have acknowledged them
   /// already, a larger one has yet to get them, and replicas ignore the updates of an older epoch.
-  mutating func resend() {
+  mutating func epochChanged() {
     for number in open.numbers where open[number]?.wasSent == true {
       open[number]?.epochChanged()
     }

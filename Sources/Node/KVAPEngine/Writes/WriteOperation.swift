@@ -23,7 +23,7 @@ struct WriteOperation: Sendable {
   }
 
   enum Phase: Equatable, Sendable {
-    /// Counting the key's existing siblings, or waiting for `APRequest.precedingRead`.
+    /// Waiting for the local record, or for `APRequest.precedingRead`.
     case counting
     /// Waiting for a quorum of clock readings taken after the write arrived.
     case awaitsClocks(round: UInt64)
@@ -102,30 +102,30 @@ struct WriteOperation: Sendable {
     stored.contains(replica) || missing.contains(replica)
   }
 
-  /// Continues after `APRequest.precedingRead`.
+  /// Continues an increment after the read of the local record.
   mutating func read(
-    _ found: ReadResponse, recordingIn builder: inout UpdateBuilder, in set: QuorumSet,
+    _ stored: ReadResponse, recordingIn counters: inout OpenCounters, in set: QuorumSet,
     using shared: inout APSharedState
   ) {
+    counters.merge(stored, of: name)
     startedAt = shared.now.instant
-    if isIncrement {
-      builder.counters.merge(found, of: name)
+    phase = WriteReadiness.firstPhase(of: request, in: set, using: &shared)
+  }
+
+  /// Continues after `APRequest.precedingRead`.
+  mutating func read(_ found: ReadResponse, in set: QuorumSet, using shared: inout APSharedState) {
+    result = found.record.visibleValues(at: shared.clocks.expiryTime()).isEmpty ? 0 : 1
+    if found.record.policy == .counter {
+      counter = found.record.counter
     } else {
-      result = found.record.visibleValues(at: shared.clocks.expiryTime()).isEmpty ? 0 : 1
-      if found.record.policy == .counter {
-        counter = found.record.counter
-      } else {
-        context = VersionContext(found.record, stableTime: found.stable)
-      }
+      context = VersionContext(found.record, stableTime: found.stable)
     }
-    // The responses to a read at the write's level have carried the replicas' clocks.
-    let hasClocks: Bool =
-      !isIncrement && WriteReadiness.clockLevel(of: request, using: shared) == request.level
+    startedAt = shared.now.instant
+    // The responses to the read have carried the replicas' clocks.
+    let hasClocks: Bool = WriteReadiness.clockLevel(of: request, using: shared) == request.level
     phase =
       hasClocks ? .awaitsTime : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
   }
-
-  // MARK: Sending
 
   /// Assigns the write's version if it has the clock readings and the replicas that it needs.
   mutating func prepare(

@@ -110,13 +110,13 @@ enum WriteReadiness {
       status.node, by: seen.milliseconds - shared.clocks.versionTime.milliseconds)
   }
 
-  /// Returns an error if the write adds a sibling and either the value is too large or the node has
-  /// no capacity to count the existing siblings.
+  /// Returns an error if a new sibling is too large, or if the node has no capacity to read the
+  /// record that the write needs.
   static func refusal(
     ofSibling value: Bytes?, by request: APRequest, in set: QuorumSet,
     using shared: borrowing APSharedState, given status: NodeStatus
   ) -> Failure? {
-    guard WriteOperation.addsSibling(request, value) else { return nil }
+    guard WriteOperation.addsSibling(request, value) || request.isIncrement else { return nil }
     let bytes = value?.count ?? 0
     let limit = MapLimits.siblingBytes(ofReplicas: set.count)
     guard bytes <= limit else { return APRefusals.siblingTooLong(bytes, limit, set.count) }

@@ -89,12 +89,22 @@ package struct UnstableRecords {
       return []
     }
     if let next = KeyOrder.successor(of: last.name.key) { from = next } else { finishPartition() }
+    guard last.record.policy != .counter else {
+      throw .foreign(
+        "a counter keyspace cannot be exported from a data directory, because an import would add "
+          + "the increments that other replicas have a second time")
+    }
     return records.compactMap { keyed in
       let own = held.removeValue(forKey: keyed.name.key)
       let record = own.map { Self.merge($0, keyed.record) } ?? keyed.record
       let values = record.live.filter { $0.value != nil }
       let unstable = values.filter {
         $0.version.time > found.stable || own?.live.contains($0) == true
+      }
+      if record.policy == .set, let (set, member) = SetRow.parts(of: keyed.name.key) {
+        // A set's key without values would stand for the deletion of the whole set.
+        let added: [VersionedValue] = APRecord(.set, live: unstable).visibleValues(at: .zero)
+        return added.first.map { (set, [VersionedValue($0.version, member, expiry: $0.expiry)]) }
       }
       return values.isEmpty || !unstable.isEmpty ? (keyed.name.key, unstable) : nil
     }

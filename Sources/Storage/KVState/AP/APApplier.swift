@@ -267,6 +267,7 @@ struct APApplier {
       // If the old record is already due, the background purge removes its purge index entry.
       let due = PurgeTime(own).flatMap { state.isScheduledLater($0) ? $0 : nil }
       own.trim(through: stable, purge: purge)
+      // The replica has adopted the sender's stable time, unless it is copying and has none.
       let admitted =
         incoming.isFromCoordinator
         ? incoming.record : own.admitted(of: incoming.record, stableTime: stable)

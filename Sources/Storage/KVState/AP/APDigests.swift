@@ -114,7 +114,9 @@ struct PurgeTime: Equatable {
   /// Returns `nil` if the record is empty or has a value that never expires.
   init?(_ record: APRecord) {
     if record.policy == .counter {
-      guard let end: HybridTime = record.counter.purgeTime, end > .zero else { return nil }
+      guard !record.hasValue, let end: HybridTime = record.counter.purgeTime, end > .zero else {
+        return nil
+      }
       time = end
       return
     }

@@ -47,7 +47,9 @@ struct KeyJournal {
     guard latest > floor else { return }
     let second: HybridTime = latest.wholeSecond
     let section: JournalRow.Section = record.policy == .lastWriteWins ? .lastWriteWins : .siblings
-    if section == .lastWriteWins, replaced > floor, replaced.wholeSecond == second { return }
+    // Only for these policies is `replaced` the latest timestamp of the previous record.
+    let isNamed: Bool = record.policy == .lastWriteWins || record.policy == .counter
+    if isNamed, replaced > floor, replaced.wholeSecond == second { return }
     let at = Int(section.rawValue) - 1
     if open[at].second != second || open[at].value.count >= Self.rowBytes {
       open[at].write(into: &batch)

@@ -146,6 +146,38 @@ import Testing
     Dictionary(uniqueKeysWithValues: (0..<count).map { (key($0), record(500)) })
   }
 
+  /// The last response may come from a replica that has been declared lost since.
+  @Test func anAbandonedStepPassesOnNoRecord() {
+    let ids = (1...2).map { ReplicaID(node: NodeID(UInt32($0))) }
+    let late = KeyedRecord(KeyName(Self.keyspace, "late"), Self.record(1 << 30))
+    var sum = RecordSum()
+    sum.add(late.digest(after: .zero))
+    let sums = [RangeSums([]), RangeSums([RangeSum(last: "late", sum: sum)])]
+    let command = RepairCommand(keyspace: Self.keyspace, after: nil, isDryRun: false)
+    for isAbandoned in [false, true] {
+      var driver = ScrubDriver()
+      var now = Instant(nanoseconds: 1)
+      var actions = driver.begin(1, command, own: ids[0], ids, now: now)
+      while case .sum(let number, _, _)? = actions.first {
+        actions = zip(sums, ids).flatMap { driver.summed(number, $0, by: $1, now: now) }
+        now = now + .milliseconds(10)
+        if actions.isEmpty { actions = driver.tick(now: now) }
+      }
+      guard case .fetch(let number, _, _)? = actions.first else {
+        Issue.record("no fetch in \(actions)")
+        return
+      }
+      if isAbandoned { driver.abandon() }
+      actions = zip([[], [late]], ids).flatMap {
+        driver.fetched(
+          number, FetchedRecords(records: $0, count: 1, stable: .zero), by: $1, now: now)
+      }
+      #expect(actions.contains { if case .transfer = $0 { true } else { false } } != isAbandoned)
+      _ = driver.tick(now: now)
+      #expect(driver.isIdle == isAbandoned)
+    }
+  }
+
   @Test func equalReplicasExchangeOnlySums() throws {
     let replicas = Replicas(Self.records(20_000))
     let found = try replicas.scrub()

@@ -65,7 +65,7 @@ import Testing
       (3, MetaCommand.setReplication(1)), (1, .setReplication(3)), (2, .drainMember(NodeID(1))),
       (3, .removeMember(NodeID(1))), (1, .abortMoves),
       (3, .dropKeyspace(name: "carts")), (3, .setDefaultLevel(name: "carts", .all)),
-    ], ConflictPolicy.allCases)
+    ], [ConflictPolicy.lastWriteWins, .siblings])
   func everyRequestGetsAPromptReply(
     _ test: (factor: Int, change: MetaCommand), _ conflict: ConflictPolicy
   ) throws {

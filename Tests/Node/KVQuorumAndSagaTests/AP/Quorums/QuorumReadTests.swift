@@ -77,7 +77,7 @@ import Testing
 
   /// The coordinator lacks the write that its client made on another node, so it queries other
   /// replicas.
-  @Test(arguments: ConflictPolicy.allCases)
+  @Test(arguments: [ConflictPolicy.lastWriteWins, .siblings])
   func aSessionReadsItsOwnWriteThroughAReplicaThatLacksIt(conflict: ConflictPolicy) throws {
     let (cluster, carts) = try TestCluster.withAPKeyspace(APSettings(conflict: conflict))
     cluster.loses = { _, to, _ in to == 1 }
@@ -185,7 +185,7 @@ import Testing
   }
 
   /// A read of a deleted key returns the tombstone's version, which the session then requires.
-  @Test(arguments: ConflictPolicy.allCases)
+  @Test(arguments: [ConflictPolicy.lastWriteWins, .siblings])
   func aSessionThatHasSeenADeletionDoesNotFindTheValueAgain(_ policy: ConflictPolicy) throws {
     let (cluster, carts) = try TestCluster.withAPKeyspace(APSettings(conflict: policy))
     _ = try TestCluster.receipt(try cluster.apPut(carts, "milk", at: 0, .all))

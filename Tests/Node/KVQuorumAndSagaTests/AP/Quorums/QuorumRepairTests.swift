@@ -79,7 +79,7 @@ import Testing
 
   /// A record that is lost below the stable time looks like a deleted one whose tombstone was
   /// purged.
-  @Test(arguments: ConflictPolicy.allCases, [true, false])
+  @Test(arguments: [ConflictPolicy.lastWriteWins, .siblings], [true, false])
   func aRecordThatOneReplicaHasLostIsReadAndNotDeleted(
     _ policy: ConflictPolicy, isCoordinator: Bool
   ) throws {

@@ -21,6 +21,12 @@ package struct MergeableCounter: Hashable, Sendable {
     /// Amounts have 64 bits, so this cannot overflow unless the record is damaged.
     package var sum: Int128 = 0
 
+    /// The total as a value for a report, or none if it has no increments.
+    package var asValues: [VersionedValue] {
+      let version = Version(time: through, replica: ReplicaID(rawValue: 0))
+      return through > .zero ? [VersionedValue(version, Bytes(String(sum)))] : []
+    }
+
     package static func < (a: Self, b: Self) -> Bool { (a.through, a.sum) < (b.through, b.sum) }
   }
 
@@ -31,9 +37,14 @@ package struct MergeableCounter: Hashable, Sendable {
     package var added: Total = Total()
     package var deleted: Total = Total()
 
-    fileprivate var id: Version { Version(time: end, replica: replica) }
-    fileprivate var isLive: Bool { added.through > deleted.through }
+    var id: Version { Version(time: end, replica: replica) }
+    var isLive: Bool { added.through > deleted.through }
     fileprivate var value: Int128 { added.sum &- deleted.sum }
+
+    func isDue(at stableTime: HybridTime) -> Bool {
+      (MergeableFault.foldBeforeEnd.isPlanted ? added.through : end) <= stableTime
+        && !MergeableFault.runsNeverFolded.isPlanted
+    }
   }
 
   /// The sum of the folded runs, through the latest of their ends. It is zero if there is none.
@@ -45,6 +56,15 @@ package struct MergeableCounter: Hashable, Sendable {
 
   package init() {}
 
+  init(_ encoded: EncodedCounter) {
+    base = encoded.base
+    deletedAt = encoded.deletedAt
+    runs = Array(encoded)
+  }
+
+  /// The `live` values of the counter's `APRecord`: one value with the encoded counter, or none.
+  var live: [VersionedValue] { latest > .zero ? EncodedCounter(self).live : [] }
+
   /// Creates a counter that replaces all runs that end at or before `time`. It uses the next
   /// timestamp too.
   package init(_ value: Int128, after time: HybridTime) {
@@ -54,11 +74,19 @@ package struct MergeableCounter: Hashable, Sendable {
   }
 
   /// Whether any increment has not been deleted.
-  package var exists: Bool { base.through > .zero || runs.contains(where: \.isLive) }
+  package var exists: Bool { Self.exists(base, runs) }
   package var value: Int128 { runs.reduce(base.sum) { $0 &+ $1.value } }
 
   /// The latest timestamp of any write. It is zero only if the counter is empty.
-  package var latest: HybridTime {
+  package var latest: HybridTime { Self.latest(base, deletedAt, runs) }
+
+  static func exists(_ base: Total, _ runs: some Sequence<Run>) -> Bool {
+    base.through > .zero || runs.contains { $0.isLive }
+  }
+
+  static func latest(_ base: Total, _ deletedAt: HybridTime, _ runs: some Sequence<Run>)
+    -> HybridTime
+  {
     runs.reduce(max(base.through, deletedAt)) { max($0, $1.added.through) }
   }
 
@@ -142,21 +170,14 @@ package struct MergeableCounter: Hashable, Sendable {
     if let first: Run = runs.first, first.end <= time { runs.removeAll { $0.end <= time } }
   }
 
-  /// Folds the runs that have ended by the stable time, and purges the delete. Returns whether the
-  /// counter has changed.
-  @discardableResult
-  package mutating func fold(through stableTime: HybridTime) -> Bool {
-    let before: (runs: Int, deletedAt: HybridTime) = (runs.count, deletedAt)
-    func isDue(_ run: Run) -> Bool {
-      (MergeableFault.foldBeforeEnd.isPlanted ? run.added.through : run.end) <= stableTime
-        && !MergeableFault.runsNeverFolded.isPlanted
-    }
-    if runs.contains(where: isDue) {
-      for run in runs where isDue(run) && run.isLive {
+  /// Folds the runs that have ended by the stable time, and purges the delete.
+  package mutating func fold(through stableTime: HybridTime) {
+    if runs.contains(where: { $0.isDue(at: stableTime) }) {
+      for run in runs where run.isDue(at: stableTime) && run.isLive {
         let value: Int128 = MergeableFault.foldIgnoresDelete.isPlanted ? run.added.sum : run.value
         base = Total(through: min(run.end, stableTime), sum: base.sum &+ value)
       }
-      runs.removeAll(where: isDue)
+      runs.removeAll { $0.isDue(at: stableTime) }
     }
     if deletedAt > .zero, deletedAt <= stableTime {
       deletedAt = .zero
@@ -164,7 +185,6 @@ package struct MergeableCounter: Hashable, Sendable {
         runs[at].deleted = Total()
       }
     }
-    return before != (runs.count, deletedAt)
   }
 
   /// Whether only data loss can explain that `other` lacks a part of this counter. Both must have
@@ -175,65 +195,5 @@ package struct MergeableCounter: Hashable, Sendable {
       && runs.contains { run in
         run.end > other.deletedAt && !other.runs.contains { $0.id == run.id }
       }
-  }
-}
-
-/// Encoding: u64 timestamp of the delete, the base, and then the runs. A run is its u64 end, its
-/// u64 replica ID, and its added and its deleted total. The base and each total are a u64 timestamp
-/// and a 128-bit sum, of which the low half comes first. An empty counter has no bytes.
-extension MergeableCounter {
-  private static let headerSize: Int = 32
-  private static let runSize: Int = 64
-
-  /// The `live` values of the counter's `APRecord`: one value with the encoded counter, or none.
-  var live: [VersionedValue] {
-    guard latest > .zero else { return [] }
-    var writer = ByteWriter(capacity: Self.headerSize + runs.count * Self.runSize)
-    func append(_ total: Total) {
-      writer.append(total.through.rawValue)
-      writer.append(UInt64(truncatingIfNeeded: total.sum))
-      writer.append(Int64(total.sum >> 64))
-    }
-    writer.append(deletedAt.rawValue)
-    append(base)
-    for run in runs {
-      writer.append(run.end.rawValue)
-      writer.append(run.replica.rawValue)
-      append(run.added)
-      append(run.deleted)
-    }
-    return [VersionedValue(version, writer.take())]
-  }
-
-  private var version: Version { Version(time: latest, replica: ReplicaID(rawValue: 0)) }
-
-  /// Validates an encoded counter, and returns the `live` values of its record.
-  static func live(decoding bytes: Bytes) throws(WireError) -> [VersionedValue] {
-    guard !bytes.isEmpty else { return [] }
-    guard bytes.count % runSize == headerSize else { throw .invalid("counter: wrong length") }
-    let counter = MergeableCounter(validated: bytes)
-    guard counter.latest > .zero,
-      zip(counter.runs, counter.runs.dropFirst()).allSatisfy({ $0.id < $1.id })
-    else { throw .invalid("counter: no timestamp, or runs out of order") }
-    return [VersionedValue(counter.version, bytes)]
-  }
-
-  init(validated bytes: Bytes) {
-    func time(at: Int) -> HybridTime { HybridTime(bytes.load(UInt64.self, at: at)) }
-    func total(at: Int) -> Total {
-      let high = Int128(bytes.load(Int64.self, at: at + 16))
-      return Total(
-        through: time(at: at), sum: high << 64 | Int128(bytes.load(UInt64.self, at: at + 8)))
-    }
-    deletedAt = time(at: 0)
-    base = total(at: 8)
-    runs.reserveCapacity(bytes.count / Self.runSize)
-    for at in stride(from: Self.headerSize, to: bytes.count, by: Self.runSize) {
-      let replica = ReplicaID(rawValue: bytes.load(UInt64.self, at: at + 8))
-      runs.append(
-        Run(
-          end: time(at: at), replica: replica, added: total(at: at + 16),
-          deleted: total(at: at + 40)))
-    }
   }
 }
