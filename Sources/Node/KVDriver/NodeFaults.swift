@@ -23,6 +23,7 @@ package enum NodeFaults {
     NodeCoreFault.declarations, DriverFault.declarations, HistoryFault.declarations,
     SwapFault.declarations, HolderFault.declarations, TwoPhaseFault.declarations,
     LargeWriteFault.declarations, AtomicReadFault.declarations, CutFault.declarations,
+    MergeableFault.declarations,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch

@@ -118,7 +118,7 @@ import Testing
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
     let bytes = APRecord(counter).encoded.array
     for bad in [
-      bytes.dropLast(), bytes + bytes.suffix(64), [0x13] + [UInt8](repeating: 0, count: 32),
+      Array(bytes.dropLast()), bytes + bytes.suffix(64), [0x13] + [UInt8](repeating: 0, count: 32),
     ] {
       #expect(throws: WireError.self) { try APRecord(decoding: Bytes(bad)) }
     }

@@ -185,7 +185,7 @@ struct RecordHistory {
     let left: [Update]
     switch policy {
     case .lastWriteWins: left = known.max().map { [updates[$0]] } ?? []
-    case .siblings:
+    default:
       let gone = known.reduce(into: Set()) { $0.formUnion(updates[$1].supersedes) }
       left = known.subtracting(gone).map { updates[$0] }
     }

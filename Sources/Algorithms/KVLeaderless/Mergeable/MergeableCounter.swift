@@ -119,11 +119,9 @@ package struct MergeableCounter: Hashable, Sendable {
   package func deletion(at time: HybridTime) -> MergeableCounter {
     var update = MergeableCounter()
     update.deletedAt = time
-    update.runs = runs.filter { $0.end > time }
+    let omitted: UInt64 = MergeableFault.deleteBelowRead.isPlanted ? 200 : 0
+    update.runs = runs.filter { $0.end > time.adding(milliseconds: omitted) }
     for at in update.runs.indices { update.runs[at].deleted = update.runs[at].added }
-    if MergeableFault.deleteBelowRead.isPlanted, let ended = runs.last(where: { $0.end <= time }) {
-      update.deletedAt = ended.added.through
-    }
     return update
   }
 

@@ -12,7 +12,7 @@ package enum MergeableFault: String, PlantedFault {
   case deletesAddUp = "two deletes of a counter subtract the same increments twice"
   case deleteKeepsEndedRuns = "a delete keeps the runs of a counter that have ended"
   case deleteDropsOpenRuns = "a delete drops the runs of a counter that it has not seen"
-  case deleteBelowRead = "a counter's delete has an earlier timestamp than its read"
+  case deleteBelowRead = "a counter's delete omits the runs that end just after it"
   case deletePurgedEarly = "a counter's delete is purged before its runs have ended"
   case laterDeleteReplaces = "a later delete of a counter replaces one that has seen more"
   case addSkippedIfPresent = "adding a member to a set writes nothing if the member is present"

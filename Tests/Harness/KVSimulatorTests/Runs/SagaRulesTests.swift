@@ -27,7 +27,7 @@ import Testing
       #expect(total[what, default: 0] > 10, "\(what): \(total)")
     }
     for what in ["retry", "skip", "resolve", "abort", "out of bounds", "kept", "old restart"] {
-      #expect(total[what, default: 0] > 0, "\(what): \(total)")
+      #expect(total[what, default: 0] > 1, "\(what): \(total)")
     }
   }
 }

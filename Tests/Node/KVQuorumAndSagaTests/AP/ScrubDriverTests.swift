@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVState
 import KVWire
 import TestSupport
 import Testing
