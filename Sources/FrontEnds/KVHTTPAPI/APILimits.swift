@@ -2,7 +2,7 @@ internal import KVBase
 
 /// The limits of the HTTP API. Larger bodies get status 413, and larger arguments status 422.
 enum APILimits {
-  /// The JSON of a transaction or a batch read. It has room for the largest value in base64.
+  /// The JSON of a transaction, a batch read or a set. The largest value fits in base64.
   static var jsonBytes: Int { 2 << 20 }
   static var sagaBytes: Int { 256 << 10 }
   static var keyspaceBytes: Int { 4 << 10 }
@@ -10,6 +10,8 @@ enum APILimits {
   /// The number of values and field names in a body, which bounds the memory of its tree.
   static var jsonElements: Int { 8192 }
   static var batchKeys: Int { 1024 }
+  /// The members that one request can add to a set and remove from it.
+  static var setChanges: Int { 1024 }
   /// A batch read requests no more keys once it has this many bytes of values.
   static var batchBytes: Int { 4 << 20 }
   /// The value of a campaign. All waiters together hold less than `HTTPLimits.bufferedBytes`.

@@ -11,7 +11,7 @@ internal import KVWire
 package struct HTTPAPI: HTTPService {
   static let routes: [Route] = [
     RecordRoutes.all, ListRoutes.all, [PrefixRoute.route, TransactionRoute.route], SagaRoutes.all,
-    TaskRoutes.all,
+    TaskRoutes.all, SetRoutes.all,
     LeaseRoutes.all, LockRoutes.all, [WatchRoute.route], HistoryRoutes.all, KeyspaceRoutes.all,
   ].flatMap { $0 }
 

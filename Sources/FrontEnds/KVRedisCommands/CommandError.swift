@@ -1,5 +1,5 @@
-internal import KVBase
-internal import KVCommand
+package import KVBase
+package import KVCommand
 package import KVRESP
 
 /// An error reply. Clients match on the text, so it is Valkey's wherever Valkey has the error.
@@ -35,7 +35,7 @@ package struct CommandError: Error, Hashable, Sendable {
       + " \(RedisCallLimits.writtenBytes >> 10) KiB; nothing was changed")
   static let stillCounting = Self("TRYAGAIN the keys of this database are still being counted")
 
-  static func denied(_ permission: Grant.Permission, _ key: Bytes, user: String) -> Self {
+  package static func denied(_ permission: Grant.Permission, _ key: Bytes, user: String) -> Self {
     let subject = key.isEmpty ? "all keys" : "the key '\(key.excerpt())'"
     return Self(
       "NOPERM permission denied: the user '\(user)' may not \(permission) \(subject);"

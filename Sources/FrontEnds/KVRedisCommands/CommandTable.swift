@@ -25,6 +25,22 @@ package enum CommandTable {
   /// The supported command with this name, in any case.
   package static func spec(named name: Bytes) -> CommandSpec? { specs[name.keyword] }
 
+  /// The `TYPE` that a command's key must have, or `nil` if the command accepts any.
+  package static func requiredType(of spec: CommandSpec) -> String? {
+    let stringCommands: [String] = [
+      "append", "decr", "decrby", "delifeq", "get", "getdel", "getex", "getrange", "getset", "incr",
+      "incrby", "incrbyfloat", "setrange", "strlen", "substr",
+    ]
+    if stringCommands.contains(spec.name) { return "string" }
+    let groups: [(type: String, specs: [CommandSpec])] = [
+      ("string", BitCommands.specs), ("string", HyperLogLogCommands.specs),
+      ("hash", HashCommands.specs), ("list", ListCommands.specs), ("set", SetCommands.specs),
+      ("zset", SortedSetCommands.specs), ("stream", StreamCommands.specs),
+      ("stream", GroupCommands.specs), ("stream", PendingCommands.specs),
+    ]
+    return groups.first { $0.specs.contains { $0.name == spec.name } }?.type
+  }
+
   private static func unknown(_ arguments: [Bytes]) -> CommandError {
     var listed = ""
     for argument in arguments.dropFirst() {

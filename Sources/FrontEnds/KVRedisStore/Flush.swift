@@ -1,13 +1,11 @@
 internal import KVBase
 internal import KVClientCore
 internal import KVCommand
+internal import KVFrontEnd
 internal import KVWire
 
 /// Deletes all keys of a database in steps. After an error, some of them may have been deleted.
 struct Flush: Sendable {
-  /// Maximum number of deletions in flight in a sharded or ap keyspace. The others wait.
-  private static var concurrentWrites: Int { 32 }
-
   let database: Database
 
   private var isPinned: Bool { database.layout.keyspace.pinnedPartition != nil }
@@ -21,7 +19,13 @@ struct Flush: Sendable {
     }
     // This also checks the caller's permission for the whole keyspace before anything is deleted.
     if isPinned, try await tryDeleting([.deleteRange(KeyRange(from: Bytes(), to: nil))]) { return }
-    var query = KeyScanner.query(nil)
+    _ = try await deleteKeys(withPrefix: Bytes(), hasStarted: hasStarted)
+  }
+
+  /// Returns whether the command has deleted anything. `hasStarted` tells that for earlier steps.
+  func deleteKeys(withPrefix prefix: Bytes, hasStarted: Bool) async throws(StoreError) -> Bool {
+    var hasStarted: Bool = hasStarted
+    var query = ScanQuery(prefix: prefix, keysOnly: true, limit: Limits.pageRecords)
     do throws(StoreError) {
       repeat {
         let step = Flush(database: hasStarted ? database.renewed : database)
@@ -33,6 +37,7 @@ struct Flush: Sendable {
     } catch {
       throw hasStarted ? error.afterPartialFlush(in: database) : error
     }
+    return hasStarted
   }
 
   /// Divides sorted keys into the sets that one write can delete.
@@ -45,20 +50,10 @@ struct Flush: Sendable {
   }
 
   private func delete(_ steps: [ArraySlice<Bytes>]) async throws(StoreError) {
-    for start in stride(from: 0, to: steps.count, by: Self.concurrentWrites) {
-      let error = await withTaskGroup(of: StoreError?.self) { group in
-        for keys in steps[start...].prefix(Self.concurrentWrites) {
-          group.addTask {
-            do throws(StoreError) { try await delete(keys: keys) } catch { return error }
-            return nil
-          }
-        }
-        var first: StoreError?
-        for await case let error? in group { first = first ?? error }
-        return first
-      }
-      if let error { throw error }
-    }
+    let errors: [StoreError] = await ConcurrentCalls.run(steps) { (keys) throws(StoreError) in
+      try await delete(keys: keys)
+    }.errors
+    if let error: StoreError = errors.first { throw error }
   }
 
   private func delete(keys: ArraySlice<Bytes>) async throws(StoreError) {

@@ -3,11 +3,14 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVFrontEnd
+internal import KVLeaderless
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVWire
 
 /// Reads the keys of a database in pages. Only `keys` and `size` always use one cut.
+///
+/// In a set keyspace, it reads rows, and returns the key of each set once.
 struct KeyScanner {
   /// The number of keys from which RANDOMKEY chooses.
   private static var sampleKeys: Int { 128 }
@@ -15,8 +18,51 @@ struct KeyScanner {
   private static var counterAttempts: Int { 8 }
 
   let database: Database
+  /// With the key of a set, the scanner returns that set's members in place of keys.
+  var set: Bytes?
 
-  /// Returns the keys of the page, and advances `query`. Its token is `nil` after the last page.
+  private var listsSets: Bool { database.layout.hasSets && set == nil }
+
+  /// Converts sorted stored keys into those that clients see.
+  private func names(of stored: [Bytes]) -> [Bytes] {
+    guard database.layout.hasSets else { return stored }
+    var names: [Bytes] = []
+    for parts in stored.compactMap(SetRow.parts(of:)) {
+      let name: Bytes = listsSets ? parts.set : parts.member
+      if name != names.last { names.append(name) }
+    }
+    return names
+  }
+
+  /// The stored key at which a scan continues. It skips the remaining rows of a set.
+  private func position(after name: Bytes) -> Bytes? {
+    if listsSets { return KeyOrder.end(ofPrefix: SetRow.prefix(of: name)) }
+    return KeyOrder.successor(of: set.map { SetRow.key(of: name, in: $0) } ?? name)
+  }
+
+  /// Runs SCAN or SSCAN.
+  func reply(
+    toCursor cursor: UInt64, in cursors: ScanCursors, matching pattern: GlobPattern?, count: Int,
+    type: String?
+  ) async throws(StoreError) -> RESPValue {
+    let user: String = database.requests.caller.user.name
+    let id: KeyspaceID = database.layout.keyspace.id
+    guard let start: Bytes = try await start(of: cursor, in: cursors, matching: pattern) else {
+      return CommandError.invalidCursor.reply
+    }
+    var page = try await scan(from: start, matching: pattern, count: count)
+    if let type, database.layout.isExecuted {
+      page.keys = try await ExecutedCalls(database: database).filter(page.keys, type: type)
+    } else if let type, type != database.layout.onlyType {
+      page = ([], nil)
+    }
+    let next: UInt64? = page.next.map {
+      cursors.add(.init(user: user, keyspace: id, next: $0), after: cursor)
+    }
+    return .array([.bulk(Bytes(String(next ?? 0))), .array(page.keys.map(RESPValue.bulk))])
+  }
+
+  /// Returns the stored keys of the page, and advances `query`. Its token is `nil` at the end.
   func page(_ query: inout ScanQuery) async throws(StoreError) -> [Bytes] {
     try Self.keys(in: try await database.read(.scan(query)), advancing: &query)
   }
@@ -36,18 +82,19 @@ struct KeyScanner {
   func scan(from start: Bytes, matching pattern: GlobPattern?, count: Int)
     async throws(StoreError) -> (keys: [Bytes], next: Bytes?)
   {
-    var query = Self.query(pattern, limit: min(count, Limits.pageRecords))
+    var query = self.query(pattern, limit: min(count, Limits.pageRecords))
     query.from = max(query.from, start)
     guard query.to.map({ query.from < $0 }) ?? true else { return ([], nil) }
     var keys = try await page(&query)
     // In an ap keyspace, a page of tombstones is empty although more keys follow.
     while keys.isEmpty, query.token != nil { keys = try await page(&query) }
-    let next = query.token == nil ? nil : keys.last.flatMap(KeyOrder.successor(of:))
+    keys = names(of: keys)
+    let next = query.token == nil ? nil : keys.last.flatMap(position(after:))
     return (try await filter(keys, by: pattern), next)
   }
 
   /// Returns the key at which the scan continues, or `nil` if the cursor must be refused.
-  func start(of cursor: UInt64, in cursors: ScanCursors, matching pattern: GlobPattern?)
+  private func start(of cursor: UInt64, in cursors: ScanCursors, matching pattern: GlobPattern?)
     async throws(StoreError) -> Bytes?
   {
     guard cursor != 0 else { return Bytes() }
@@ -57,9 +104,9 @@ struct KeyScanner {
     let user = database.requests.caller.user.name
     let id = database.layout.keyspace.id
     if let known = await cursors.position(of: cursor, user: user, keyspace: id) { return known }
-    var query = Self.query(pattern)
+    var query = self.query(pattern)
     for _ in 0..<StoreLimits.searchedPages {
-      let positions = try await page(&query).compactMap(KeyOrder.successor(of:))
+      let positions = names(of: try await page(&query)).compactMap(position(after:))
       if let found = positions.first(where: { ScanCursors.isCursor(cursor, of: $0, in: id) }) {
         return found
       }
@@ -70,7 +117,7 @@ struct KeyScanner {
     return fallback
   }
 
-  func keys(matching pattern: GlobPattern) async throws(StoreError) -> [Bytes] {
+  func keys(matching pattern: GlobPattern?) async throws(StoreError) -> [Bytes] {
     let empty: (keys: [Bytes], bytes: Int) = ([], 0)
     return try await reduce(pattern, into: empty) { (found, keys) throws(StoreError) in
       for key in keys {
@@ -81,8 +128,11 @@ struct KeyScanner {
       guard found.bytes <= StoreLimits.replyBytes else {
         throw StoreError(
           .refused, .generic,
-          "reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use SCAN")
+          "reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use "
+            + (set == nil ? "SCAN" : "SSCAN"))
       }
+      // Unlike KEYS, any number of these commands can run at once.
+      if set != nil { try database.requests.caller.reserveMemory(found.bytes) }
     }.keys
   }
 
@@ -106,7 +156,7 @@ struct KeyScanner {
     var options: CallOptions = try database.patientOptions()
     options.countsKeys = true
     let outcome: Outcome = await database.requests.cluster.perform(
-      .scan(Self.query(nil, limit: 1)), options, as: database.requests.caller.user)
+      .scan(query(nil, limit: 1)), options, as: database.requests.caller.user)
     guard case .page(let page) = outcome else { throw StoreError(withoutEffect: outcome) }
     return page.keyCounts
   }
@@ -118,12 +168,18 @@ struct KeyScanner {
   ) async throws(StoreError) -> Value {
     try await ReadRestarts.run(if: { $0.cause == .scanExpired }) { () throws(StoreError) in
       var value: Value = initial
-      var query: ScanQuery = Self.query(pattern)
+      var query: ScanQuery = self.query(pattern)
       do throws(StoreError) {
-        repeat {
+        while true {
           let outcome: Outcome = try await database.read(.scan(query), usesCut: true)
-          try add(&value, try await filter(Self.keys(in: outcome, advancing: &query), by: pattern))
-        } while query.token != nil
+          let keys: [Bytes] = names(of: try Self.keys(in: outcome, advancing: &query))
+          try add(&value, try await filter(keys, by: pattern))
+          guard query.token != nil else { break }
+          guard listsSets, let next: Bytes = keys.last.flatMap(position(after:)) else { continue }
+          query.from = next
+          query.token = nil
+          if let end: Bytes = query.to, end <= next { break }
+        }
       } catch {
         if let cut: ReadCut = query.cut, cut.needsRelease { release(cut) }
         throw error
@@ -160,8 +216,11 @@ struct KeyScanner {
   }
 
   /// The range is as narrow as the pattern allows, so a grant on a prefix can cover it.
-  static func query(_ pattern: GlobPattern?, limit: Int = Limits.pageRecords) -> ScanQuery {
-    ScanQuery(prefix: pattern?.literalPrefix ?? Bytes(), keysOnly: true, limit: limit)
+  private func query(_ pattern: GlobPattern?, limit: Int = Limits.pageRecords) -> ScanQuery {
+    let literal: Bytes = pattern?.literalPrefix ?? Bytes()
+    let prefix: Bytes = set.map { SetRow.key(of: literal, in: $0) } ?? literal
+    return ScanQuery(
+      prefix: prefix[0..<min(prefix.count, Limits.keyBytes)], keysOnly: true, limit: limit)
   }
 
   private func filter(_ keys: [Bytes], by pattern: GlobPattern?) async throws(StoreError) -> [Bytes]

@@ -95,6 +95,12 @@ package actor RedisStore {
         guard !database.layout.isExecuted else {
           return try await ExecutedCalls(database: database).run(commands, after: outcome.take())
         }
+        switch database.layout.keyspace.apSettings.conflict {
+        case .counter: return [try await CounterDatabase(database: database).run(first)]
+        case .set:
+          return [try await SetDatabase(database: database, cursors: shared.cursors).run(first)]
+        case .lastWriteWins, .siblings: break
+        }
         var parsed = [try database.parse(first)]
         guard database.layout.keyspace.mode == .cp else {
           return [try await APCommands(database: database).run(parsed[0])]
@@ -310,20 +316,8 @@ package actor RedisStore {
     let scanner = KeyScanner(database: database)
     switch command {
     case .scan(let cursor, let pattern, let count, let type):
-      let user = database.requests.caller.user.name
-      let id = database.layout.keyspace.id
-      let start = try await scanner.start(of: cursor, in: shared.cursors, matching: pattern)
-      guard let start else { return CommandError.invalidCursor.reply }
-      var page = try await scanner.scan(from: start, matching: pattern, count: count)
-      if let type, database.layout.isExecuted {
-        page.keys = try await ExecutedCalls(database: database).filter(page.keys, type: type)
-      } else if let type, type != "string" {
-        page = ([], nil)
-      }
-      let next = page.next.map { key in
-        shared.cursors.add(.init(user: user, keyspace: id, next: key), after: cursor)
-      }
-      return .array([.bulk(Bytes(String(next ?? 0))), .array(page.keys.map(RESPValue.bulk))])
+      return try await scanner.reply(
+        toCursor: cursor, in: shared.cursors, matching: pattern, count: count, type: type)
     case .keys(let pattern):
       return .array(try await scanner.keys(matching: pattern).map(RESPValue.bulk))
     case .size: return .count(try await scanner.size())

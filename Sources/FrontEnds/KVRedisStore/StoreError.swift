@@ -29,6 +29,7 @@ struct StoreError: Error {
     case tryAgain = "TRYAGAIN"
     case noPermission = "NOPERM"
     case crossSlot = "CROSSSLOT"
+    case wrongType = "WRONGTYPE"
     case unknown = "UNKNOWN"
   }
 

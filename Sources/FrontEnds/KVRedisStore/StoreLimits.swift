@@ -22,6 +22,8 @@ enum StoreLimits {
   /// Maximum number of keys of one that only reads, and of a connection's watched keys. More get an
   /// error.
   static var readKeys: Int { Limits.multiGetKeys }
+  /// Maximum number of keys or members of a command on ap counters or sets. More get an error.
+  static var mergeableItems: Int { 1024 }
   /// The number of mutations whose results a client session keeps for a retry. A batch whose
   /// replies depend on the results ends here.
   static var retainedResults: Int { 16 }

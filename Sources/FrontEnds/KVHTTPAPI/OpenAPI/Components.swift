@@ -3,7 +3,7 @@ internal import KVCommand
 
 /// The schemas of the JSON bodies.
 enum Components {
-  static let schemas = [records, history, transactions, sagas, others].flatMap { $0 }
+  static let schemas = [records, sets, history, transactions, sagas, others].flatMap { $0 }
 
   private static let integer = Schema.integer()
   private static let scalar = Schema.either([.string, integer])
@@ -28,7 +28,7 @@ enum Components {
     "Written": .object(
       ["key": .string, "version": version],
       optional: [
-        "existed": .boolean.described("For a delete in a cp keyspace."),
+        "existed": .boolean.described("For a delete in a cp keyspace or a counter keyspace."),
         "value": integer.described("The new value of a counter."),
         "length": integer.described("The length after an append."),
         "held": .boolean.described("It is true if a node holds the write for its replicas."),
@@ -41,7 +41,7 @@ enum Components {
       ]),
     "Deleted": .object(
       [
-        "deleted": integer.described("The number of keys that this request has deleted."),
+        "deleted": integer.described("The number of keys or members that this request deleted."),
         "more": .boolean.described("Whether the remaining keys need another request."),
         "next": .either([.string, .null]).described("The token for that request, or null."),
       ], optional: ["held": .boolean.described("It is true if a node holds one of the deletes.")]),
@@ -52,6 +52,31 @@ enum Components {
     "Batch": .object([
       "records": recordList,
       "more": .boolean.described("Whether the remaining keys need another request."),
+    ]),
+  ]
+
+  private static let members: Schema = .array(
+    .either([.string, .object(["member": .string], binary: ["member"])]),
+    count: 0...APILimits.setChanges)
+
+  private static let sets: Schema.Fields = [
+    "SetRead": .either([.named("SetPage"), .named("SetCount"), .named("Membership")]),
+    "SetPage": .object(["members": .array(.named("Member")), "next": next]),
+    "Member": .object(
+      ["member": .string], optional: ["expires_at_ms": integer], binary: ["member"]),
+    "SetCount": .object([
+      "count": integer.described("The number of members that this request has counted."),
+      "more": .boolean.described("Whether the remaining members need another request."),
+      "next": next,
+    ]),
+    "Membership": .object(
+      ["member": .string, "present": .boolean], optional: ["expires_at_ms": integer],
+      binary: ["member"]),
+    "SetChanges": .object([:], optional: ["add": members, "remove": members])
+      .described("The lists have 1 to 1,024 members together, and none in common."),
+    "SetChanged": .object([
+      "added": integer.described("The number of added members that were absent."),
+      "removed": integer.described("The number of removed members that were present."),
     ]),
   ]
 

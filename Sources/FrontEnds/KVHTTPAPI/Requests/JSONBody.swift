@@ -39,6 +39,19 @@ enum JSONBody {
     return fields
   }
 
+  /// Reads an item of the array `list`: a string, or an object with the field `name`.
+  static func bytes(_ item: JSON, named name: String, in list: String) throws(Problem) -> Bytes {
+    if case .text(let text) = item { return Bytes(text) }
+    let fields: [String: JSON] = try Self.fields(item, [name, "\(name)_base64"])
+    switch (fields[name], fields["\(name)_base64"] ?? .bool(false)) {
+    case (.text(let text)?, .bool(false)): return Bytes(text)
+    case (.text(let text)?, .bool(true)):
+      if let bytes: [UInt8] = Encodings.bytes(base64: text) { return Bytes(bytes) }
+    default: break
+    }
+    throw .invalid("\(list): expected a string, or a \(name) in base64 with \(name)_base64")
+  }
+
   private static func skip(
     _ cursor: inout JSONCursor, _ elements: inout Int, _ limit: Int
   ) throws(JSONError) {

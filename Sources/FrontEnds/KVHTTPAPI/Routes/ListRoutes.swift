@@ -41,7 +41,7 @@ enum ListRoutes {
         .object(Call.form.members($0.key, $0.record, keysOnly: query.keysOnly))
       }
     case .keyPage(let page):
-      records = page.records.filter { !$0.found.values.isEmpty }
+      records = page.shownRecords.filter { !$0.found.values.isEmpty }
         .map { json($0.key, $0.found, keysOnly: query.keysOnly) }
     default: throw KVError(outcome, of: query)
     }
@@ -117,17 +117,7 @@ enum ListRoutes {
     let fields = try JSONBody.fields(JSONBody.tree(body), ["keys"])
     guard case .array(let list)? = fields["keys"], (1...APILimits.batchKeys).contains(list.count)
     else { throw Problem.invalid("keys: expected an array of 1 to \(APILimits.batchKeys) keys") }
-    return try list.map { item in
-      if case .text(let key) = item { return Bytes(key) }
-      let fields = try JSONBody.fields(item, ["key", "key_base64"])
-      switch (fields["key"], fields["key_base64"] ?? .bool(false)) {
-      case (.text(let key)?, .bool(false)): return Bytes(key)
-      case (.text(let text)?, .bool(true)):
-        if let key = Encodings.bytes(base64: text) { return Bytes(key) }
-      default: break
-      }
-      throw Problem.invalid("keys: expected a string, or a key in base64 with key_base64")
-    }
+    return try list.map { try JSONBody.bytes($0, named: "key", in: "keys") }
   }
 
   private static func json(_ key: Bytes, _ record: Record?) -> JSON {

@@ -9,7 +9,7 @@ internal import KVWire
 /// Deletes the keys with a prefix, for a limited time in each request.
 struct PrefixRoute: Sendable {
   private static let all = Parameter("all", .boolean, "Confirms a deletion without a prefix.")
-  private static let limit = Parameter(
+  static let limit = Parameter(
     Parameter.limit.name, Parameter.limit.schema, "Deletes at most this many keys.")
 
   static let route = Route(
@@ -26,10 +26,16 @@ struct PrefixRoute: Sendable {
     guard try call.arguments.flag(all) || !prefix.isEmpty else {
       throw Problem.invalid("the empty prefix matches every key: add all=true to delete them")
     }
+    return try await delete(prefix, call, try call.callOptions())
+  }
+
+  static func delete(_ prefix: Bytes, _ call: Call, _ options: CallOptions) async throws
+    -> HTTPResponse
+  {
     var query = try call.page(of: KeyRange(prefix: prefix))
     query.keysOnly = true
     if query.token == firstPage { query.token = nil }
-    var options = try call.callOptions()
+    var options: CallOptions = options
     options.usesCut = false
     let map: ClusterMap = try await call.client.map(call.options().core()).map
     let deletion = BulkDeletion(call.client, options, in: map)

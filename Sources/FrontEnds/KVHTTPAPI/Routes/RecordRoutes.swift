@@ -188,6 +188,11 @@ enum RecordRoutes {
     var members = Call.form.members("key", call.key)
     switch outcome {
     case .stored(let receipt):
+      if let result: Int64 = receipt.result {
+        let isSum: Bool = mutation.kind == .add
+        members.append(
+          isSum ? .init("value", .integer(result)) : .init("existed", .bool(result != 0)))
+      }
       members.append(.init("version", .text("\(receipt.version)")))
       members += JSONForm.members(isHeld: outcome.isHeld)
     case .applied(let result, _):
@@ -224,8 +229,17 @@ enum RecordRoutes {
       lifetime = .timeToLive(milliseconds: time)
       if case .add = mutation { lifetime = .timeToLiveIfNone(milliseconds: time) }
     }
-    return try await call.client.performGuarded(
+    let outcome: Outcome = try await call.client.performGuarded(
       mutation, key: call.key, lifetime: lifetime, fence: fence, idempotencyKey: id,
       options: options)
+    if id != nil, case .rejected(let failure) = outcome, failure.reason == .wrongMode,
+      try await call.client.map(call.options().core()).map.keyspace(named: options.keyspace)?.mode
+        == .ap
+    {
+      throw Problem.invalid(
+        "an ap keyspace does not support Idempotency-Key, because it cannot recognize a repeated"
+          + " request; omit the header and never repeat an unknown outcome, or use a cp keyspace")
+    }
+    return outcome
   }
 }
