@@ -213,6 +213,7 @@ def api(cluster):
     api(201, "POST keyspaces", {"name": "cp", "pinned": True})
     api(201, "POST keyspaces", {"name": "past", "history": True})
     other(201, "POST keyspaces", {"name": "ap", "mode": "ap", "conflict": "siblings"})
+    api(201, "POST keyspaces", {"name": "sets", "mode": "ap", "conflict": "set"})
     return api
 
 
@@ -515,6 +516,9 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "append": ("POST append/cp/k", b"1", BOTH),
     "delete": ("DELETE kv/cp/k", None, WRITERS),
     "deletePrefix": ("DELETE kv/cp?prefix=only/", None, BOTH),
+    "changeSet": ("POST sets/sets/k", {"add": ["m"]}, WRITERS),
+    "getSet": ("GET sets/sets/k", None, READERS),
+    "deleteSet": ("DELETE sets/sets/k", None, BOTH),
     "scan": ("GET kv/cp", None, READERS),
     "batchGet": ("POST batch-get/cp", {"keys": ["k"]}, READERS),
     "transaction": (
@@ -573,7 +577,7 @@ def test_access(api, cluster):
     assert names == set(ACCESS), f"routes without a row, or the reverse: {names ^ set(ACCESS)}"
     users = {name: API(admin.port, cluster.add_user(name)) for name in sorted(ANYONE)}
     for name in ("read", "write", "readwrite"):
-        for keyspace in ("past", "cp"):
+        for keyspace in ("past", "sets", "cp"):
             cluster.kvctl.run("grant", name, name, keyspace)
     seconds_until(lambda: users["readwrite"].send("GET kv/cp").status == 200, "the grants")
     basic = base64.b64encode(f"root:{admin.user.token}".encode()).decode()
@@ -617,6 +621,7 @@ def test_schema(api, cluster, is_short, seed):
     for keyspace, selection in (
         ("cp", "--exclude-path-regex=^/v1/keyspaces"),
         ("ap", "--include-path-regex=^/v1/(kv|batch-get)/"),
+        ("sets", "--include-path-regex=^/v1/sets/"),
         ("past", "--include-path-regex=^/v1/(history|revisions)"),
         ("cp", "--include-path-regex=^/v1/keyspaces"),
     ):

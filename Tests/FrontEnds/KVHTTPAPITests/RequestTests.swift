@@ -140,6 +140,17 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     }
   }
 
+  @Test func aPartialChangeOfASetIsNeverRejected() {
+    let refusal = KVError(.rejected, .unavailable, "no quorum")
+    let timeout = KVError(.unknown, .deadlineExceeded, "no response")
+    #expect(SetRoutes.failure([], confirmed: 3, of: 3) == nil)
+    #expect(SetRoutes.failure([refusal], confirmed: 0, of: 3)?.outcome == .rejected)
+    #expect(SetRoutes.failure([refusal, timeout], confirmed: 0, of: 3)?.outcome == .unknown)
+    let partial: KVError? = SetRoutes.failure([refusal], confirmed: 2, of: 3)
+    #expect(partial?.outcome == .unknown)
+    #expect(partial?.message.hasPrefix("only 2 of 3 changes are confirmed") == true)
+  }
+
   @Test(arguments: [
     #""level": "one""#, #""mode": "ap", "pinned": true"#, #""mode": "AP""#, #""pinned": 1"#,
   ])
