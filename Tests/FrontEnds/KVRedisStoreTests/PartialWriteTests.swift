@@ -1,5 +1,4 @@
 import KVBase
-import KVRESP
 import TestSupport
 import Testing
 
