@@ -283,6 +283,13 @@ def test_etcd_refuses(cluster, api):
         assert reply.status == 400 and "has no history" in reply.text, reply.text
 
 
+def test_dashboard_data(api):
+    keyspaces = {keyspace["name"]: keyspace for keyspace in api("GET status")["keyspaces"]}
+    for name, conflict in (("likes", "counter"), ("carts", "set")):
+        assert keyspaces[name]["conflict"] == conflict
+        assert set(keyspaces[name]["availability"]["write"]) == {"all", "quorum", "one"}
+
+
 def test_without_a_majority(cluster, api, sets):
     for node in (2, 3):
         cluster.stop_node(node)
