@@ -1,4 +1,7 @@
-"""Delete records from the state of a stopped node: lose_records.py DATA_DIR KEY..."""
+r"""Delete records from the state of a stopped node: lose_records.py DATA_DIR KEY...
+
+In a key, \0 stands for the zero byte between the key of a set and a member.
+"""
 
 import ctypes
 import sys
@@ -26,7 +29,7 @@ def checked(name: str, *arguments: object) -> c_void_p:
 def main(directory: str, *keys: str) -> None:
     store = checked("open", call("options_create"), f"{directory}/state".encode())
     rows = call("create_iterator", store, call("readoptions_create"))
-    left, size = {key.encode() for key in keys}, c_size_t()
+    left, size = {key.replace(r"\0", "\0").encode() for key in keys}, c_size_t()
     ROCKS.rocksdb_iter_valid.restype = ctypes.c_bool
     call("iter_seek_to_first", rows)
     while ROCKS.rocksdb_iter_valid(rows):

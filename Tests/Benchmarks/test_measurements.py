@@ -13,6 +13,7 @@ from Benchmarks import (
     hints,
     hints_under_load,
     idempotency,
+    mergeable,
     overload,
     plain_reads,
     redis_port,
@@ -160,6 +161,15 @@ def test_snapshots(programs, capsys, monkeypatch):
     snapshots.report(programs, None, records=2000)
     costs, pauses = read_tables(capsys.readouterr().out)
     assert "Snapshot export" in column(costs, "Command") and column(pauses, "Partitions") == ["8"]
+
+
+def test_mergeable(programs, capsys, monkeypatch):
+    for name, value in {"ROUNDS": 1, "MANY_KEYS": 200, "LARGE_SET": 200, "WARMUP_SECONDS": 0}.items():
+        monkeypatch.setattr(mergeable, name, value)
+    assert "calls failed" not in mergeable.report(programs, None, seconds=1)
+    counters, sets = read_tables(capsys.readouterr().out)
+    assert len(counters) == 4 and all(number(cell) > 0 for cell in column(counters, "Increments/s"))
+    assert column(sets, "Members") == ["10", "200"]
 
 
 def test_sagas(programs, capsys, monkeypatch):

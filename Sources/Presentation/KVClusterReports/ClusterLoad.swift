@@ -67,9 +67,12 @@ package struct ClusterLoad: Sendable {
       for load in report.load where names[load.keyspace] != nil {
         let keyspace = load.keyspace
         let partition = load.partition.rawValue
+        // The rows of a set count for its key, which is complete even if the member is truncated.
+        let key: Bytes = map.keyspace(keyspace)?.routingKey(of: load.key) ?? load.key
+        let keyHash: UInt64 = key.count < load.key.count ? 0 : load.keyHash
         let subjects = [
           Subject(keyspace: keyspace), Subject(partition: partition),
-          Subject(keyspace: keyspace, partition: partition, key: load.key, keyHash: load.keyHash),
+          Subject(keyspace: keyspace, partition: partition, key: key, keyHash: keyHash),
         ]
         for (at, subject) in subjects.prefix(load.key.isEmpty ? 2 : 3).enumerated() {
           sums[at][subject, default: Rates()].reads +=

@@ -20,13 +20,15 @@ enum Bench {
       ("kvbench --op scan --writes 5 --min-scan 1 --distribution zipfian", "run YCSB workload E"),
       ("kvbench --op fill --keys 5000000 --distinct-values", "store a large data set"),
       ("kvbench --mode ap --level one", "run puts at level one in ap mode"),
+      ("kvbench --mode ap --op incr --keys 1", "increment one hot counter"),
       ("kvbench --op saga --steps 2 --clients 1", "run sagas that each increment two counters"),
     ],
     flags: [
       Flag(
         "op", value: "OP", default: "put",
         "workload: put, get, mixed (half puts, half gets), scan, fill (put every key once, in a"
-          + " scattered order), saga (increment several counters"
+          + " scattered order), incr (add 1 to an ap counter), sadd (add a member to the ap set"
+          + " set-N, whose members are the N keys), saga (increment several counters"
           + " in a saga), task (a saga of one task, with a worker for each client),"
           + " steps (increment them one by one, without a saga), transfer (sagas that"
           + " move 1 between two accounts, half of the clients in each direction), txn (compare a"
@@ -85,7 +87,8 @@ enum Bench {
       Flag(
         "keyspace", short: "k", value: "NAME",
         "keyspace to use. The default is 'bench-cp' with --mode cp and 'bench-ap' with --mode ap,"
-          + " which is created if it does not exist"),
+          + " but 'bench-counter' for incr and 'bench-set' for sadd. It is created if it does not"
+          + " exist"),
       Flag(
         "distribution", value: "NAME", default: "uniform", "key distribution: uniform or zipfian"),
       Flag(
@@ -95,7 +98,7 @@ enum Bench {
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
         repeats: true, "comma-separated node addresses"),
       Flag("seed", value: "N", default: "1", "random seed"),
-      Flag("no-load", "skip preloading the missing keys for --op get, mixed or scan"),
+      Flag("no-load", "skip preloading the missing keys for --op get, mixed, scan or sadd"),
       Flag("config", value: "FILE", "config file with 'flag = value' lines"),
     ] + SecurityFlags.client,
     notes: [

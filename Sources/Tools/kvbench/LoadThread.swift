@@ -193,12 +193,17 @@ final class LoadThread: @unchecked Sendable {
 
   private func nextPut() -> KeyMutation { .put(value: values.next(&random)) }
 
+  private func addition(of member: Bytes) -> ClientOperation {
+    .mutate(key: SetRow.key(of: member, in: plan.options.set ?? Bytes()), .put(value: Bytes()))
+  }
+
   private func loadNext(_ client: Int) {
     guard nextToLoad < plan.keys else { return end() }
     let key = keys[plan.loadedKey(at: nextToLoad)]
     nextToLoad += plan.threads
     startTimes[client] = now.instant
     if plan.op == .fill { return call(client, .mutate(key: key, nextPut())) }
+    if plan.op == .sadd { return call(client, addition(of: key)) }
     guard plan.apSettings != nil else {
       return call(
         client, .mutate(key: key, .put(value: values.next(&random), condition: .ifAbsent)))
@@ -216,6 +221,8 @@ final class LoadThread: @unchecked Sendable {
     let key = keys[choice]
     switch plan.op {
     case .put, .fill: call(client, .mutate(key: key, nextPut()))
+    case .incr: call(client, .mutate(key: key, .add(delta: 1, minimum: .min, maximum: .max)))
+    case .sadd: call(client, addition(of: key))
     case .get: call(client, .get(key: key))
     case .mixed:
       call(

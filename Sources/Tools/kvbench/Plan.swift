@@ -10,6 +10,13 @@ internal import KVWire
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
     case put, get, mixed, scan, saga, task, steps, transfer, txn, watch, lock, cross, atomic, fill
+    case incr, sadd
+    /// The conflict policy that the workload needs in an ap keyspace.
+    var conflict: KVBase.ConflictPolicy {
+      self == .incr ? .counter : self == .sadd ? .set : .lastWriteWins
+    }
+    /// Whether the workload first writes all its keys.
+    var preloads: Bool { readsKeys || self == .sadd }
     var readsKeys: Bool { self == .get || self == .mixed || self == .scan || self == .atomic }
     var spansPartitions: Bool { self == .cross || self == .atomic }
     var onlyPuts: Bool { self == .put || self == .fill }
@@ -78,25 +85,20 @@ struct Plan: Sendable {
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
       ?? .uniform
     seed = try settings.integer("seed", in: 0...UInt64.max) ?? 1
-    loads = op.readsKeys && !settings.isOn("no-load")
+    loads = op.preloads && !settings.isOn("no-load")
     steps = try settings.integer("steps", in: 1...SagaLimits.steps) ?? 2
     locks = settings.isOn("lock")
     choosesIDs = settings.isOn("ids")
     keyMilliseconds = try Self.keyMilliseconds(settings)
     endpoints = settings.texts("endpoints")
-    let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isAP, op.usesTasks || op.spansPartitions {
-      throw UsageError("--op \(op.name) requires --mode cp")
-    }
+    apSettings = try Self.apSettings(settings, op: op)
+    let isAP: Bool = apSettings != nil
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
     if op == .transfer { keys = Transfers.accounts.count }
     if op.isCoordination { keys = op == .txn ? 2 * clients : clients }
-    apSettings = isAP ? try APFlags.settings(settings) : nil
-    if !isAP, let extra = ["level", "durability"].first(where: settings.has) {
-      throw UsageError("--\(extra) requires --mode ap")
-    }
-    options = CallOptions(
-      keyspace: settings.text("keyspace") ?? (isAP ? "bench-ap" : "bench-cp"))
+    let kind: String = op.conflict.isMergeable ? op.conflict.name : isAP ? "ap" : "cp"
+    options = CallOptions(keyspace: settings.text("keyspace") ?? "bench-\(kind)")
+    if op == .sadd { options.set = Bytes("set-\(keys)") }
     createsKeyspace = isAP || !settings.has("keyspace")
     timeout = try settings.duration("timeout") ?? .seconds(10)
     options.timeout = TimeAmount(timeout)
@@ -154,18 +156,31 @@ struct Plan: Sendable {
       throw UsageError("\(variable) is set, but only kvctl reads it: pass --\(name), or set \(own)")
     }
     let hasCounters = op == .saga || op == .steps
-    let hasValues: Bool = !op.hasSteps && op != .lock
+    let hasValues: Bool = !op.hasSteps && op != .lock && !op.conflict.isMergeable
     let isUsed: [String: Bool] = [
       "steps": hasCounters, "keys": hasCounters || !op.usesTasks,
       "seed": hasCounters || !op.usesTasks || hasValues && hasDistinctValues,
       "value-size": hasValues, "distinct-values": hasValues,
       "seconds": op != .fill, "warmup": op != .fill,
       "distribution": !op.usesTasks && op != .fill, "threads": !op.usesTasks,
-      "no-load": op.readsKeys, "ids": op == .saga, "idempotent": op == .steps,
+      "no-load": op.preloads, "ids": op == .saga, "idempotent": op == .steps,
       "consistency": !op.hasSteps && options.consistency != nil,
     ]
     ignored.add(flags: isUsed.filter { !$0.value }.map(\.key), "--op \(op.name) does not use it")
     return reduced + ignored.warnings
+  }
+
+  private static func apSettings(_ settings: Settings, op: Operation) throws -> APSettings? {
+    guard try settings.choice("mode", [("cp", false), ("ap", true)]) == true else {
+      if op.conflict.isMergeable { throw UsageError("--op \(op.name) requires --mode ap") }
+      guard let extra = ["level", "durability"].first(where: settings.has) else { return nil }
+      throw UsageError("--\(extra) requires --mode ap")
+    }
+    if op.usesTasks || op.spansPartitions { throw UsageError("--op \(op.name) requires --mode cp") }
+    var result: APSettings = try APFlags.settings(settings)
+    result.conflict = op.conflict
+    if let problem: String = result.problem { throw UsageError(problem) }
+    return result
   }
 
   private static func keyMilliseconds(_ settings: Settings) throws -> UInt64? {
@@ -202,12 +217,11 @@ struct Plan: Sendable {
       return "keyspace '\(keyspace.name)' already exists with a different mode or durability than"
         + " requested; choose another keyspace with -k"
     }
-    // The workload writes without reading first, so each put would add a sibling and every key
-    // would soon reach the sibling limit.
-    guard keyspace.apSettings.conflict == .lastWriteWins else {
-      return "cannot benchmark keyspace '\(keyspace.name)': it uses --conflict siblings, so every"
-        + " put would add a value to its key instead of overwriting it; choose another keyspace"
-        + " with -k"
+    // Puts do not read first, so with siblings every key would soon reach the sibling limit.
+    guard keyspace.apSettings.conflict == op.conflict else {
+      return "cannot benchmark keyspace '\(keyspace.name)': it uses --conflict"
+        + " \(keyspace.apSettings.conflict.name), but --op \(op.name) needs \(op.conflict.name);"
+        + " choose another keyspace with -k"
     }
     return nil
   }

@@ -108,11 +108,6 @@ struct Context: Sendable {
     return try await client.map(baseOptions.core()).map.keyspace(named: name)
   }
 
-  /// Whether the command's keyspace keeps siblings. Returns `false` if the keyspace does not exist.
-  func keepsSiblings() async throws -> Bool {
-    try await keyspaceDescriptor()?.keepsSiblings ?? false
-  }
-
   /// Warns about `--pending`. Call it when a read turns out to be in an ap keyspace.
   func warnAboutPending() {
     guard settings.isOn("pending") else { return }

@@ -19,6 +19,7 @@ enum Kvctl {
   /// The commands, grouped as the overview lists them.
   static let topics: [(title: String, commands: [Subcommand])] = [
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
+    ("Sets (ap keyspaces)", SetCommands.all),
     ("Transactions and expiry", [TransactionCommand.command] + LifetimeCommands.all),
     ("Keyspaces", KeyspaceCommands.all + TransferCommands.all + [RedisImportCommand.command]),
     ("History keyspaces", HistoryCommands.all + [EtcdImportCommand.command]),

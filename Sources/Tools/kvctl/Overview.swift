@@ -63,7 +63,7 @@ enum Overview {
       let verb: String? =
         synonyms.first { $0.contains(second) }?.first(where: verbs.contains)
         ?? Suggestion.nearest(to: second, among: verbs)
-      let nearest: String? = verb.map { "\(first) \($0)" }
+      let nearest: String? = verb.map { "\(first) \($0)" } ?? aliases[first]
       let problem = "unknown command '\(first) \(second)'"
       guard let nearest else { return UsageError("\(problem); the subcommands are \(list)") }
       return UsageError("\(problem): did you mean 'kvctl \(nearest)'? The subcommands are \(list)")

@@ -35,6 +35,16 @@ import Testing
     #expect(abs(writes - expected) <= min(expected, 10_000 - expected) / 8)
   }
 
+  @Test(arguments: [("incr", "counter"), ("sadd", "set")])
+  func mergeableLoadsUseTheirOwnKeyspaces(_ op: String, _ conflict: String) throws {
+    let own: Plan = try plan(["--op", op, "--mode", "ap"])
+    #expect(
+      own.apSettings?.conflict.name == conflict && own.options.keyspace == "bench-\(conflict)")
+    for flags in [[], ["--mode", "ap", "--durability", "periodic"]] {
+      #expect(throws: UsageError.self) { try plan(["--op", op] + flags) }
+    }
+  }
+
   @Test func scansHaveEveryLengthFromTheMinimum() throws {
     var random = SeededRandom(seed: 1)
     for (flags, lengths) in [([], 100...100), (["--min-scan", "1"], 1...100)] {

@@ -18,7 +18,7 @@ import Testing
   init() throws { temporary = try TemporaryDirectory() }
 
   private func run(
-    _ text: String, parallel: Int = 16, keepsSiblings: Bool = false,
+    _ text: String, parallel: Int = 16, conflict: KVBase.ConflictPolicy = .lastWriteWins,
     timeout: Duration = .seconds(5), allowsLoss: Bool = false,
     put: @escaping @Sendable (TransferLine) async -> Importer.PutResult
   ) async throws -> (summary: String, saved: String?, isComplete: Bool) {
@@ -27,7 +27,7 @@ import Testing
     reader.allowsLoss = allowsLoss
     var importer = Importer(
       parallel: parallel, timeout: timeout,
-      retryFile: RetryFile(input: "-", given: folder + "/failed"), keepsSiblings: keepsSiblings,
+      retryFile: RetryFile(input: "-", given: folder + "/failed"), conflict: conflict,
       lane: { _ in nil }, put: { [await put($0[0])] })
     await importer.run(&reader) { nil }
     let path = try importer.retryFile.commit()
@@ -64,7 +64,7 @@ import Testing
     let state = Locked((written: [Bytes: [Bytes]](), sizes: [Int](), hasRefused: false))
     var importer = Importer(
       parallel: 2000, timeout: .seconds(60), retryFile: RetryFile(input: "-", given: nil),
-      keepsSiblings: false, lane: { PartitionID(UInt16($0.key.count)) },
+      conflict: .lastWriteWins, lane: { PartitionID(UInt16($0.key.count)) },
       put: { page in
         #expect(Set(page.map(\.key)).count == page.count)
         #expect(Set(page.map(\.key.count)).count == 1)
@@ -108,8 +108,21 @@ import Testing
     let plain = try await run(text, parallel: parallel, put: put)
     #expect(plain.saved == "key;value\na;fails\nb;unknown\na;2\nb;2\n")
     #expect(plain.summary.hasPrefix("2 records imported") && plain.summary.contains("3 failed"))
-    let siblings = try await run(text, parallel: parallel, keepsSiblings: true, put: put)
+    let siblings = try await run(text, parallel: parallel, conflict: .siblings, put: put)
     #expect(siblings.saved == "key;value\na;fails\nb;unknown\n")
+  }
+
+  @Test func anIncrementWithAnUnknownOutcomeIsNeitherRepeatedNorSaved() async throws {
+    let sent = Locked<[Bytes]>([])
+    let result = try await run("key,value\na,1\na,1\nb,2\nb,3\n", conflict: .counter) { line in
+      sent.withLock { $0.append(line.value) }
+      if line.value == "1" { return .imported }
+      return line.value == "2" ? .unknown("timeout") : .failed("down", isPermanent: false)
+    }
+    #expect(sent.withLock { $0.sorted() } == ["1", "1", "2", "3"])
+    #expect(result.saved == "key,value\nb,3\n" && result.summary.contains("1 increment is unknown"))
+    let alone = try await run("key,value\na,1\n", conflict: .counter) { _ in .unknown("timeout") }
+    #expect(!alone.isComplete && alone.saved == nil)
   }
 
   @Test func anExpiredLastRecordLeavesTheEarlierValue() async throws {
@@ -191,7 +204,8 @@ import Testing
       ImportInput(Array("{}".utf8)), path: "-", format: nil, hasHeader: nil)
     let file = RetryFile(input: "-", given: "/dev/full")
     var importer = Importer(
-      parallel: 1, timeout: .seconds(5), retryFile: file, keepsSiblings: false, lane: { _ in nil },
+      parallel: 1, timeout: .seconds(5), retryFile: file, conflict: .lastWriteWins,
+      lane: { _ in nil },
       put: { _ in [.imported] })
     await importer.run(&reader) { nil }
     #expect(throws: FileError.self) { try file.commit() }
@@ -209,7 +223,8 @@ import Testing
   func noSiblingIsWrittenIfOneWouldBeLost(keepsSiblings: Bool, allowsLoss: Bool) async throws {
     let written = Locked([String]())
     let result = try await run(
-      "key,value\na,1\nb,2\nb,3\nb,4\nc,5\n", parallel: 1, keepsSiblings: keepsSiblings,
+      "key,value\na,1\nb,2\nb,3\nb,4\nc,5\n", parallel: 1,
+      conflict: keepsSiblings ? .siblings : .lastWriteWins,
       allowsLoss: allowsLoss
     ) { line in
       written.withLock { $0.append(line.value.text ?? "") }

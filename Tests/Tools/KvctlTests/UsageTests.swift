@@ -147,6 +147,7 @@ import Testing
     let names = [
       "keyspace rm": "keyspace drop", "keyspace creat": "keyspace create",
       "saga status": "saga get", "saga cancel": "saga abort", "user get": "user show",
+      "set rm": "set remove", "set greeting": "put",
     ]
     for (typed, meant) in names {
       let error = Overview.unknown(typed.split(separator: " ").map(String.init))

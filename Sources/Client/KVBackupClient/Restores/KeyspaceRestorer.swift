@@ -89,6 +89,9 @@ package struct KeyspaceRestorer: Sendable {
     -> (map: ClusterMap, new: KeyspaceDescriptor, replaced: KeyspaceDescriptor?)
   {
     let map = try await cluster.map()
+    if let problem: String = old.problem(restoringAt: map.version) {
+      throw OperatorError.failed(.failedPrecondition, problem)
+    }
     var new = old.moved(to: map.nextKeyspace, from: source.manifest.map, to: map)
     new.name = name
     let existing = map.keyspace(named: name)

@@ -43,6 +43,9 @@ package struct Restorer: Sendable {
     try await cluster.awaitVersion(for: versionWait) {
       source.manifest.map.access.problem(at: $0).map { "cannot restore this backup's users: \($0)" }
     }
+    try await cluster.awaitVersion(for: versionWait) { version in
+      source.manifest.map.keyspaces.lazy.compactMap { $0.problem(restoringAt: version) }.first
+    }
     try await cluster.requireProtection(of: source)
     if try await cluster.map().restore?.isAborted == true {
       _ = try await RestoreAborter(cluster: cluster).run()

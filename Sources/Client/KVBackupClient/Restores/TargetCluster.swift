@@ -233,6 +233,16 @@ struct TargetCluster: Sendable {
   }
 }
 
+extension KeyspaceDescriptor {
+  /// An error message if a cluster of this version cannot have the keyspace, and otherwise `nil`.
+  func problem(restoringAt version: ClusterVersion) -> String? {
+    guard isMergeable, version < .sixth else { return nil }
+    let feature: String = "the conflict policy '\(apSettings.conflict.name)'"
+    return "cannot restore keyspace '\(name)': "
+      + TransactionRefusal.text(needing: .sixth, for: feature)
+  }
+}
+
 extension OperatorError {
   static let restoreSuperseded = OperatorError.failed(
     .failedPrecondition,

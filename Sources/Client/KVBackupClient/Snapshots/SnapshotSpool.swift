@@ -25,8 +25,8 @@ package final class SnapshotSpool {
   }
 
   package let keyspaceName: String
-  package let range: KeyRange
-  /// If set, the other keys of the range are left out.
+  package private(set) var range: KeyRange
+  /// If set, the other keys of the range are left out. The key of a set selects all its rows.
   package var keys: Set<Bytes>?
   package var keepsValues: Bool = true
   /// A run ends after this number of keys.
@@ -93,6 +93,10 @@ package final class SnapshotSpool {
     self.map = map
     self.wallMilliseconds = wallMilliseconds
     keyspace = found
+    if found.apSettings.conflict == .set, let first = keys?.min(), let last = keys?.max() {
+      range = KeyRange(
+        from: SetRow.prefix(of: first), to: KeyOrder.end(ofPrefix: SetRow.prefix(of: last)))
+    }
     guard file == nil || !BackupFault.snapshotKeepsEarlierRuns.isPlanted else { return found }
     // The old file's space is freed first.
     file = nil
@@ -116,7 +120,7 @@ package final class SnapshotSpool {
     var writer = ByteWriter()
     for row in page.rows where row.keyspace == keyspace.id && range.contains(row.key) {
       guard run.count < limit else { break }
-      guard keys?.contains(row.key) != false else { continue }
+      guard keys?.contains(keyspace.routingKey(of: row.key)) != false else { continue }
       guard let value: Bytes = try kept(of: row, elapsed: elapsedMilliseconds) else { continue }
       writer.append(UInt16(row.key.count))
       writer.append(UInt32(value.count))

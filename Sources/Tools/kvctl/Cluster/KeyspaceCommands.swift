@@ -21,6 +21,8 @@ enum KeyspaceCommands {
         "kvctl keyspace create carts --mode ap --conflict siblings",
         "create a leaderless (ap) keyspace that keeps concurrent writes"
       ),
+      ("kvctl keyspace create likes --mode ap --conflict counter", "create one for 'kvctl incr'"),
+      ("kvctl keyspace create tags --mode ap --conflict set", "create one for 'kvctl set'"),
     ],
     positionals: [Positional("NAME", "keyspace name: letters, digits, '-', '_' and '.'")],
     flags: [
@@ -40,8 +42,9 @@ enum KeyspaceCommands {
       HistoryCommands.retainFlag,
       Flag(
         "conflict", value: "POLICY", isSetting: false,
-        "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
-          + " siblings (keep all values until a write supersedes them)"
+        "with --mode ap, how to handle concurrent writes: lww (last write wins, the default),"
+          + " siblings (keep all values until a write supersedes them), counter (each key is a"
+          + " counter, and increments add up) or set (each key is a set, and additions merge)"
       ).offering(ConflictPolicy.allCases.map(\.name)),
       Flag(
         "level", value: "LEVEL", isSetting: false,
@@ -61,7 +64,7 @@ enum KeyspaceCommands {
     ],
     notes: [
       "Only --level and --sloppy can be changed later, with 'kvctl keyspace set'.",
-      KeyspaceSetCommand.sloppyNote,
+      KeyspaceSetCommand.sloppyNote, "A counter or a set keyspace cannot be sloppy.",
     ]
   ) { context in
     let name = context.positional(0) ?? ""
@@ -78,6 +81,7 @@ enum KeyspaceCommands {
     let wait = try settings.duration("wait") ?? .zero
     var apSettings = try APFlags.settings(settings)
     apSettings.isSloppy = settings.isOn("sloppy")
+    if let problem: String = apSettings.problem { throw UsageError(problem) }
     var operation: ClientOperation =
       settings.isOn("pinned")
       ? .createPinnedKeyspace(name: name)
@@ -134,7 +138,7 @@ enum KeyspaceCommands {
     notes: [
       "A size is unknown if you may neither monitor the cluster nor read the whole keyspace, or if"
         + " a partition's leader does not report it within 2 s. Set --timeout if a large"
-        + " cluster needs longer."
+        + " cluster needs longer.", "In a set keyspace, each member counts as a key.",
     ]
   ) { context in
     let view = try await context.client.map(try context.options())

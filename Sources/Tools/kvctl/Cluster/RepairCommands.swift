@@ -62,6 +62,8 @@ enum RepairCommands {
       "If such an older record is missing on a replica, the command lists it but cannot repair it"
         + " automatically. Either that replica lost the record, or the other replicas missed its"
         + " deletion. To keep the listed records, use --restore. Otherwise delete them yourself.",
+      "--restore never rewrites a counter, because that could add twice. Read a listed counter with"
+        + " 'kvctl get --replicas', delete it, and add its value again.",
       "Exits with 5 if a node was unreachable, so that its replicas were not compared. Otherwise"
         + " exits with 1 if any records could not be repaired automatically and were not restored.",
     ]
@@ -70,10 +72,15 @@ enum RepairCommands {
     let restores = context.settings.isOn("restore")
     if isDryRun, restores { throw UsageError("--restore and --dry-run cannot be used together") }
     let view = try await context.client.map(context.baseOptions.core())
-    let run = Run(
-      context: context, isDryRun: isDryRun, restores: restores, partitions: view.map.partitions)
-    return try await run.repair(try keyspaces(view, context.settings.text("keyspace")))
+    let run = Run(context: context, isDryRun: isDryRun, restores: restores, map: view.map)
+    let name: String? = context.settings.text("keyspace")
+    if restores, let name, run.conflict(of: name) == .counter { throw UsageError(counterAdvice) }
+    return try await run.repair(try keyspaces(view, name))
   }
+
+  private static let counterAdvice: String =
+    "--restore cannot rewrite a counter, because that could add twice; read its value with 'kvctl"
+    + " get --replicas', remove it with 'kvctl del', and add the value with 'kvctl incr'"
 
   private static func keyspaces(
     _ view: ClusterView, _ name: String?
@@ -91,12 +98,19 @@ enum RepairCommands {
     let context: Context
     let isDryRun: Bool
     let restores: Bool
-    let partitions: Int
+    let map: ClusterMap
+
+    func conflict(of keyspace: String) -> KVBase.ConflictPolicy? {
+      map.keyspace(named: keyspace)?.apSettings.conflict
+    }
 
     func repair(_ keyspaces: [String]) async throws -> ExitCode {
       var summary = RepairSummary(isDryRun: isDryRun)
       var progress = Progress("repair")
+      let partitions: Int = map.partitions
+      var listsCounters: Bool = false
       for (at, keyspace) in keyspaces.enumerated() {
+        let hasCounters: Bool = conflict(of: keyspace) == .counter
         for partition in 0..<partitions {
           let done = Double(at * partitions + partition) / Double(keyspaces.count * partitions)
           var after: Bytes?
@@ -105,7 +119,9 @@ enum RepairCommands {
             var step = try await self.step(keyspace, partition, after, &progress)
             // A response lists only some of the records that need restoring. Compare the same key
             // range again until none is left.
-            while restores, step.records.contains(where: { !$0.held.found.values.isEmpty }) {
+            while restores, !hasCounters,
+              step.records.contains(where: { !$0.held.found.values.isEmpty })
+            {
               summary.addBeforeRepetition(step)
               for record in step.records where !record.held.found.values.isEmpty {
                 try await restore(record, keyspace, clock: step.clock)
@@ -115,6 +131,7 @@ enum RepairCommands {
             }
             if !step.records.isEmpty { progress.clear() }
             for record in step.records { show(record, keyspace) }
+            if hasCounters, step.undecided > 0 { listsCounters = true }
             summary.add(step)
             after = step.next
           } while after != nil
@@ -126,6 +143,7 @@ enum RepairCommands {
       } else {
         Console.out(summary.text(seconds: progress.seconds) + "\n")
       }
+      if listsCounters { Console.err("note: \(RepairCommands.counterAdvice)") }
       return summary.exitCode
     }
 
@@ -148,6 +166,7 @@ enum RepairCommands {
     ) async throws {
       var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(context.timeout))
       options.consistency = .all
+      if conflict(of: keyspace) == .set { options.set = SetRow.parts(of: record.held.key)?.set }
       // The first put supersedes all existing values. The remaining puts have no context, so they
       // become its siblings again.
       options.context = record.held.found.context.isEmpty ? nil : record.held.found.context
@@ -161,22 +180,26 @@ enum RepairCommands {
     }
 
     private func show(_ record: UndecidedRecord, _ keyspace: String) {
+      let row = conflict(of: keyspace) == .set ? SetRow.parts(of: record.held.key) : nil
+      let key: Bytes = row?.set ?? record.held.key
       if context.form == .json {
         func nodes(_ nodes: [NodeID]) -> JSON {
           .array(nodes.map { .unsigned(UInt64($0.rawValue)) })
         }
         let versions = record.held.found.values.map { JSON.text("\($0.version)") }
-        let members: [JSON.Member] =
-          [.init("keyspace", .text(keyspace))] + context.members("key", record.held.key)
-          + [
-            .init("versions", .array(versions)), .init("held_by", nodes(record.holders)),
-            .init("missing_on", nodes(record.others)),
-          ]
+        var members: [JSON.Member] = [.init("keyspace", .text(keyspace))]
+        members += context.members("key", key)
+        if let row { members += context.members("member", row.member) }
+        members += [
+          .init("versions", .array(versions)), .init("held_by", nodes(record.holders)),
+          .init("missing_on", nodes(record.others)),
+        ]
         return Console.out(JSON.object(members).line + "\n")
       }
       func names(_ nodes: [NodeID]) -> String { nodes.map { "\($0)" }.joined(separator: ", ") }
+      let member: String = row.map { "member \(context.cell($0.member)) of " } ?? ""
       Console.out(
-        "\(context.cell(record.held.key)) in \(keyspace): held by \(names(record.holders)), missing"
+        "\(member)\(context.cell(key)) in \(keyspace): held by \(names(record.holders)), missing"
           + " on \(names(record.others))\n")
     }
   }

@@ -33,11 +33,12 @@ enum WhereCommand {
       throw KVError(.rejected, .notFound, "keyspace '\(name)' does not exist")
     }
     let pinned = map.keyspace(named: name)?.pinnedPartition
-    let partition = pinned ?? Ring.partition(of: key, partitions: map.partitions)
+    let routed: Bytes = map.keyspace(named: name)?.routingKey(of: key) ?? key
+    let partition = pinned ?? Ring.partition(of: routed, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)
     let set = map.replicaSets[group]
     let leader = mode != .ap ? leader(of: group, status) : nil
-    let token = Encodings.hexadecimal(Ring.token(of: key).rawValue)
+    let token = Encodings.hexadecimal(Ring.token(of: routed).rawValue)
     if context.form == .json {
       let json = JSON.object([
         "key": .text(context.text(key)), "token": .text(token),

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommandLine
+internal import KVLeaderless
 internal import KVText
 
 /// Writes the records of an import concurrently, so that the last record for each key wins.
@@ -10,8 +11,10 @@ internal import KVText
 ///
 /// A retry of a failed record would overwrite the later records of its key, so those are saved for
 /// the retry too. If the outcome of a put is unknown, it can still take effect after the later
-/// ones, so those are also reported as failed. Neither applies to siblings, which do not overwrite
-/// each other.
+/// ones, so those are also reported as failed. Neither applies to siblings, increments and members,
+/// which do not overwrite each other.
+///
+/// An increment with an unknown outcome is never saved for the retry, which could add it twice.
 struct Importer {
   enum PutResult: Sendable {
     case imported
@@ -66,7 +69,7 @@ struct Importer {
   private var window = Window()
   private let supervisor: PutSupervisor
   private var hasReportedOutage = false
-  private let keepsSiblings: Bool
+  private let conflict: ConflictPolicy
   /// The keys with a failed record, by hash. Limited like the saved records.
   private var failedKeys: [UInt64: KeyState] = [:]
   private var tally = Tally()
@@ -79,12 +82,13 @@ struct Importer {
     var existing = 0
     /// The records that did not fail but are saved for the retry.
     var retried = 0
+    var unknownIncrements: Int = 0
     /// The line that explains why the input was not read to its end.
     var stop: String?
   }
 
   init(
-    parallel: Int, timeout: Duration, retryFile: RetryFile, keepsSiblings: Bool,
+    parallel: Int, timeout: Duration, retryFile: RetryFile, conflict: ConflictPolicy,
     lane: @escaping (TransferLine) -> PartitionID?, put: @escaping PutLanes.PagePut
   ) {
     self.parallel = parallel
@@ -93,7 +97,7 @@ struct Importer {
     self.supervisor = supervisor
     self.lane = lane
     lanes = PutLanes { await supervisor.attempt($0, with: put) }
-    self.keepsSiblings = keepsSiblings
+    self.conflict = conflict
   }
 
   /// Imports all records. `share` returns the fraction of the input that has been read, if known.
@@ -101,12 +105,17 @@ struct Importer {
     var number = 0
     var readError: (any Error)?
     // In a `.env` file, a later assignment is meant to replace an earlier one.
-    let acceptsRepeats: Bool = keepsSiblings || reader.allowsLoss || reader.format == .env
+    let acceptsRepeats: Bool =
+      conflict != .lastWriteWins || reader.allowsLoss || reader.format == .env
     var siblings = SiblingFilter()
     var results = lanes.results.makeAsyncIterator()
     do {
-      while let record = try acceptsRepeats ? reader.next() : siblings.next(from: &reader) {
+      while var record = try acceptsRepeats ? reader.next() : siblings.next(from: &reader) {
         number += 1
+        // The members of one set need not wait for each other.
+        if conflict == .set, case .success(let line) = record.content {
+          record.key = SetRow.key(of: line.value, in: line.key)
+        }
         let put = PutLanes.Put(
           number: number, record: record, lane: (try? record.content.get()).flatMap(lane))
         window.count(put, times: 1)
@@ -150,10 +159,17 @@ struct Importer {
     window.count(put, times: -1)
     let record: ImportRecord = put.record
     var before: KeyState = .clean
-    if !keepsSiblings, let key: Bytes = record.key { before = note(result, of: key) }
+    if conflict == .lastWriteWins, let key: Bytes = record.key { before = note(result, of: key) }
     var problem: ImportFailures.Problem?
     var isRetried = false
     switch result {
+    case .unknown(let text, _) where conflict == .counter:
+      // Only the first failures are shown, and no file has this record.
+      progress.clear()
+      let key: String = Escaping.printable(record.key?.array ?? [])
+      let cause: String = String(text.prefix { $0 != ";" }).escaped
+      Console.err("\(record.place): outcome unknown for counter '\(key)': \(cause)")
+      tally.unknownIncrements += 1
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
     case .unknown(let text, _), .refused(let text, _): problem = .init(text, isPermanent: false)
     case .denied(let text, _):
@@ -190,7 +206,7 @@ struct Importer {
   }
 
   /// Whether all of the input was read and no record failed.
-  var isComplete: Bool { failures.count == 0 && tally.stop == nil }
+  var isComplete: Bool { failures.count + tally.unknownIncrements == 0 && tally.stop == nil }
 
   /// `path` is the file with the failed records, and `command` imports that file.
   func summary(path: String?, command: String) -> String {
@@ -203,6 +219,15 @@ struct Importer {
       text += ", \(Measure.grouped(tally.existing)) left out because the key exists"
     }
     text += failures.summary(path: path, command: command, isSaveRequested: retryFile.isRequested)
+    if tally.unknownIncrements > 0 {
+      text +=
+        "\nthe outcome of \(Measure.counted(tally.unknownIncrements, "increment")) is unknown. Such"
+        + " records are not saved for a retry, which could add twice; compare the counters that are"
+        + " listed above with the input"
+    }
+    if conflict == .counter, !isComplete, tally.imported + tally.unknownIncrements > 0 {
+      text += "\nto import the whole input again, start with an empty keyspace"
+    }
     if tally.held > 0 {
       text += "\n" + Context.heldNote("the nodes hold \(Measure.records(tally.held))")
     }

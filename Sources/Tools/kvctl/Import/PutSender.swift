@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVLeaderless
 internal import KVLoop
 internal import KVWire
 
@@ -12,6 +13,7 @@ struct PutSender: Sendable {
   let options: CallOptions
   var condition: KVCommand.Condition = .always
   var pages: WritePages?
+  var conflict: KVBase.ConflictPolicy = .lastWriteWins
 
   /// Returns the partition whose pages can take the record, or `nil` if it needs its own request.
   func lane(of record: TransferLine) -> PartitionID? {
@@ -43,8 +45,21 @@ struct PutSender: Sendable {
       options.timeToLive = expiry.timeToLive(at: now)
       options.expiryMilliseconds = expiry.milliseconds
     }
-    let outcome = await client.perform(
-      .mutate(key: record.key, .put(value: record.value, condition: condition)), options)
+    let operation: ClientOperation
+    switch conflict {
+    case .lastWriteWins, .siblings:
+      operation = .mutate(key: record.key, .put(value: record.value, condition: condition))
+    case .set:
+      options.set = record.key
+      operation = .mutate(key: SetRow.key(of: record.value, in: record.key), .put(value: Bytes()))
+    case .counter:
+      guard let amount: Int64 = DecimalText.parse(record.value) else {
+        let range: String = "an integer from \(Int64.min) to \(Int64.max)"
+        return .failed("invalid value for a counter: expected \(range)", isPermanent: true)
+      }
+      operation = .mutate(key: record.key, .add(delta: amount, minimum: .min, maximum: .max))
+    }
+    let outcome: Outcome = await client.perform(operation, options)
     return Self.result(of: outcome, hasUsedTimeout: SystemClock.instant() >= deadline)
   }
 

@@ -16,6 +16,8 @@ struct ExportPages {
   /// One of these is set by the first read from the cluster.
   private var pages: ScanPages?
   private var steps: MultiGetSteps?
+  /// The keys of `--key` that have not been started, or `nil` unless they are sets in a cluster.
+  private var sets: ArraySlice<Bytes>?
   /// Unless it is superseded, each page is read again. The scan still fetches the values, because
   /// that bounds the size of a page.
   private let lifetimes: LifetimeReader?
@@ -48,6 +50,11 @@ struct ExportPages {
     let key: Bytes = missing.min() ?? (prefix.isEmpty ? Bytes([0]) : prefix)
     lifetimes = snapshot == nil ? try await LifetimeReader(client, options, oneOfSeveral: key) : nil
     options.includesLifetimes = lifetimes?.isSuperseded ?? false
+    guard let keys, snapshot == nil, lifetimes == nil else { return }
+    let map: ClusterMap = try await client.mapWithKeyspace(options)
+    if map.keyspace(named: options.keyspace)?.apSettings.conflict == .set {
+      sets = keys.sorted()[...]
+    }
   }
 
   /// Reads a copy of the pages to its end, so that a refusal precedes all output.
@@ -92,6 +99,13 @@ struct ExportPages {
       let query = ScanQuery(prefix: prefix, limit: Limits.pageRecords)
       if pages == nil { pages = ScanPages(query, client, options) }
       return try await pages?.next().map(ShownRecord.all(in:))
+    }
+    if sets != nil {
+      if let page: Outcome = try await pages?.next() { return ShownRecord.all(in: page) }
+      pages = sets?.popFirst().map { [client, options] in
+        SetCommands.members(of: $0, client, options)
+      }
+      return pages == nil ? nil : []
     }
     if steps == nil { steps = MultiGetSteps(keys.sorted(), client, options) }
     return try await steps?.next().map {

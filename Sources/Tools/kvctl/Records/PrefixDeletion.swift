@@ -19,6 +19,25 @@ enum PrefixDeletion {
   /// The maximum number of deletes for one key with siblings. After that, the command fails.
   private static let siblingPasses = 16
 
+  /// Counts each set once, although its rows can span several rounds.
+  private struct DeletedSets {
+    private let keyspace: KeyspaceDescriptor
+    private var counted: Set<Bytes> = []
+
+    init?(_ keyspace: KeyspaceDescriptor?) {
+      guard let keyspace, keyspace.apSettings.conflict == .set else { return nil }
+      self.keyspace = keyspace
+    }
+
+    func keys(of rows: [Bytes]) -> [Bytes] { Set(rows.map(keyspace.routingKey)).sorted() }
+
+    /// Returns the number of sets that have lost their first member in the round for `rows`.
+    mutating func count(_ report: BulkDeletion.Report, of rows: [Bytes]) -> Int {
+      if let first: Bytes = keys(of: rows).first { counted = counted.filter { $0 >= first } }
+      return keys(of: report.confirmed.map(\.key)).count { counted.insert($0).inserted }
+    }
+  }
+
   static func run(_ context: Context) async throws -> ExitCode {
     let options = try context.options()
     let prefix = try prefix(context, in: options.keyspace)
@@ -28,6 +47,7 @@ enum PrefixDeletion {
     var pages = ScanPages(keysWithPrefix: prefix, context.client, deletion.options)
     var progress = Progress("del")
     var deleted = 0
+    var sets: DeletedSets? = DeletedSets(map.keyspace(named: options.keyspace))
     var isHeld = false
     defer {
       if isHeld, context.form != .json { Console.err(Context.heldNote("some deletes are held")) }
@@ -44,12 +64,14 @@ enum PrefixDeletion {
         refused = []
         let start: ContinuousClock.Instant = .now
         let report = await deletion.delete(keys, atOnce: atOnce, within: .passes(siblingPasses))
-        deleted += report.deleted
+        deleted += sets?.count(report, of: keys) ?? report.deleted
         if report.isHeld { isHeld = true }
         try context.remember(writes: report.confirmed, options)
         if let failure: KVError = report.failure {
           guard failure.outcome == .rejected, atOnce > keysInFlight.lowerBound else {
-            throw naming(report.failedKeys.map { context.cell($0) }, in: failure)
+            throw naming(
+              (sets?.keys(of: report.failedKeys) ?? report.failedKeys).map(context.cell),
+              in: failure)
           }
           // The window may have caused the refusal, for example after the cluster has slowed down.
           atOnce = keysInFlight.lowerBound

@@ -117,6 +117,9 @@ enum ReadCommands {
 
   private static func getFromBackup(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
     var pages: SnapshotPages? = try await SnapshotPages(keys: Set(keys), context)
+    if pages?.hasSets == true {
+      throw UsageError("a set keyspace has no plain values; use 'kvctl export --key KEY'")
+    }
     var found: [Bytes: [ShownRecord]] = [:]
     while let page: [ShownRecord] = try pages?.next() {
       for record in page { found[record.key, default: []].append(record) }

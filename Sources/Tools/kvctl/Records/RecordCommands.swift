@@ -73,6 +73,8 @@ enum RecordCommands {
     notes: [
       "In an ap keyspace with siblings, the command reads the key first (unless --context is given)"
         + " and deletes the values it read. A value written concurrently is kept.",
+      "In a counter keyspace, it deletes the increments that a read at its level finds. In a set"
+        + " keyspace, it removes each member that a listing finds, which is not atomic.",
       "--prefix is not atomic: it scans the keys and deletes them page by page. A key that is"
         + " written meanwhile may remain. After a failure, the command reports how many keys it"
         + " deleted and can be run again.",
@@ -85,7 +87,9 @@ enum RecordCommands {
     if options.context != nil, context.settings.positionals.count > 1 {
       throw UsageError("--context requires a single key")
     }
-    let readsFirst = options.context == nil ? try await context.keepsSiblings() : false
+    let keyspace: KeyspaceDescriptor? = try await context.keyspaceDescriptor()
+    if keyspace?.apSettings.conflict == .set { return try await SetCommands.delete(context) }
+    let readsFirst: Bool = options.context == nil && keyspace?.keepsSiblings == true
     for typed in context.settings.positionals {
       let key = try context.bytes(typed, "the key")
       var condition = KVCommand.Condition.always
@@ -156,6 +160,7 @@ enum RecordCommands {
       ("kvctl incr visits", "add 1"),
       ("kvctl incr stock -3 --min 0", "subtract 3, but not below 0"),
       ("kvctl incr calls --max 100 --ttl 1m", "allow 100 calls in the next minute"),
+      ("kvctl incr post/7 -k likes --consistency one", "add 1, even in a network partition"),
     ],
     positionals: [
       Positional("KEY", "key of the counter, which is stored as decimal text and starts at 0"),
@@ -167,9 +172,11 @@ enum RecordCommands {
       Flag(
         "ttl", value: "TIME", isSetting: false,
         "the counter's time to live, such as 30s or 1m; set only if it does not expire yet"),
-    ] + cpWriteFlags,
+    ] + writeFlags,
     notes: [
       "If the result would be out of bounds, nothing is changed and the exit code is 4.",
+      "An ap keyspace needs the conflict policy counter, and supports neither bounds nor a time to"
+        + " live. The printed value can lack concurrent increments, so it is not unique.",
       Kvctl.unknownNote,
     ]
   ) { context in
@@ -279,7 +286,7 @@ enum RecordCommands {
   ) async throws -> ExitCode {
     let outcome = try await GuardedWrite.perform(operation, options, context)
     if case .stored(let receipt) = outcome {
-      return try reportAPWrite(receipt, key, options, context)
+      return try reportAPWrite(receipt, of: operation, key, options, context)
     }
     guard case .applied(let result, let receipt) = outcome else { throw KVError(outcome) }
     var members = context.members("key", key)
@@ -325,9 +332,20 @@ enum RecordCommands {
 
   /// Prints the result of a write to an ap keyspace and records it in the session file.
   private static func reportAPWrite(
-    _ receipt: APReceipt, _ key: Bytes, _ options: CallOptions, _ context: Context
+    _ receipt: APReceipt, of operation: ClientOperation, _ key: Bytes, _ options: CallOptions,
+    _ context: Context
   ) throws -> ExitCode {
     var members = context.members("key", key)
+    var line: String = "OK"
+    switch (operation, receipt.result) {
+    case (.mutate(_, .add), let sum?):
+      members.append(.init("value", .integer(sum)))
+      line = "\(sum)"
+    case (.mutate(_, .delete), let found?):
+      members.append(.init("existed", .bool(found != 0)))
+      if found == 0 { Console.err("key '\(context.cell(key))' did not exist") }
+    default: break
+    }
     members.append(.init("version", .text("\(receipt.version)")))
     let isHeld = receipt.isHeld
     members += JSONForm.members(isHeld: isHeld)
@@ -337,7 +355,7 @@ enum RecordCommands {
     if context.showsMeta { members += context.members(receipt) }
     context.printReceipt(receipt)
     try afterWrite { try context.remember(receipt, key, options) }
-    Console.out((context.form == .json ? JSON.object(members).line : "OK") + "\n")
+    Console.out((context.form == .json ? JSON.object(members).line : line) + "\n")
     return .ok
   }
 }

@@ -38,6 +38,8 @@ enum ScanCommandLine {
       "At the levels linearizable and quorum, a scan of a cp keyspace shows each transaction"
         + " completely or not at all. Only --atomic, --snapshot and --revision read one instant. In"
         + " an ap keyspace, each sibling is printed as a separate record.",
+      "In a set keyspace, each member is a record with the set's key, also for --limit. --keys-only"
+        + " prints each set once, and --count counts sets.",
       "A token keeps that guarantee for 60 s. If a scan cannot keep it, as after a node's restart,"
         + " the command exits with 4 and prints a token that continues without it. A count starts"
         + " again instead.",
@@ -63,6 +65,7 @@ enum ScanCommandLine {
     var hasMore: Bool
     var printed = 0
     var rows: [ShownRecord] = []
+    var lastSet: Bytes?
     func printTable() {
       guard context.form == .table else { return }
       Console.out(ShownRecord.table(rows, keysOnly: first.keysOnly, context))
@@ -91,10 +94,12 @@ enum ScanCommandLine {
           throw withToken(error)
         }
       }
+      let shown: [ShownRecord] =
+        first.keysOnly ? ShownRecord.onePerSet(records, after: &lastSet) : records
       if context.form == .table {
-        rows += records
+        rows += shown
       } else {
-        Console.out(records.flatMap { $0.line(keysOnly: first.keysOnly, context) })
+        Console.out(shown.flatMap { $0.line(keysOnly: first.keysOnly, context) })
       }
       printed += records.count
       hasMore = snapshot == nil ? pages.query.token != nil : !records.isEmpty
@@ -138,8 +143,13 @@ enum ScanCommandLine {
     if !context.settings.isExplicit("page-size") { query.limit = Limits.pageRecords }
     var count: Int64 = 0
     let range = KeyRange(from: query.from, to: query.to)
-    if let snapshot = try await SnapshotPages(range, keepsValues: false, context) {
-      count = Int64(snapshot.count)
+    var lastSet: Bytes?
+    func sets(in records: [ShownRecord]) -> Int64 {
+      Int64(ShownRecord.onePerSet(records, after: &lastSet).count)
+    }
+    if var snapshot = try await SnapshotPages(range, keepsValues: false, context) {
+      if !snapshot.hasSets { count = Int64(snapshot.count) }
+      while snapshot.hasSets, let records = try snapshot.next() { count += sets(in: records) }
     } else if let revision {
       let calls = HistoryCalls(context.client, try context.options())
       count = try await calls.page(query, at: revision, counts: true).count
@@ -153,7 +163,13 @@ enum ScanCommandLine {
       try await ReadRestarts.run {
         var pages = ScanPages(query, context.client, try context.options())
         count = 0
-        while let keys = try await pages.next()?.countedKeys { count += Int64(keys) }
+        while let outcome: Outcome = try await pages.next() {
+          if case .keyPage(let page) = outcome, page.hasSetRows {
+            count += sets(in: ShownRecord.all(in: outcome))
+          } else {
+            count += Int64(outcome.countedKeys ?? 0)
+          }
+        }
       }
     }
     let json = JSON.object(["count": .integer(count)])

@@ -19,6 +19,8 @@ struct ShownRecord: Sendable {
   var isLeased = false
   /// Only a snapshot or a read with `includesLifetimes` has this flag.
   var isCollection: Bool = false
+  /// Whether the value is a member of the set with this key.
+  private(set) var isMember: Bool = false
   /// For a record that was read at a revision, these fields replace the version.
   private var revisionMembers: [JSON.Member]?
 
@@ -65,11 +67,24 @@ struct ShownRecord: Sendable {
     found.values.map { ShownRecord(key, $0) }
   }
 
+  /// Returns the records of a stored key, which may be the row of a set.
+  static func all(_ stored: FoundKey, isSetRow: Bool) -> [ShownRecord] {
+    let shown: FoundKey = isSetRow ? stored.asMember : stored
+    var records: [ShownRecord] = all(shown.key, shown.found)
+    for at in records.indices { records[at].isMember = isSetRow }
+    return records
+  }
+
+  /// Keeps only the first member of each set. `last` is the latest key of the earlier pages.
+  static func onePerSet(_ records: [ShownRecord], after last: inout Bytes?) -> [ShownRecord] {
+    records.filter { !$0.isMember || exchange(&last, with: $0.key) != $0.key }
+  }
+
   /// Returns the records of a scan's page.
   static func all(in page: Outcome) -> [ShownRecord] {
     switch page {
     case .page(let page): page.records.map { ShownRecord($0.key, $0.record) }
-    case .keyPage(let page): page.records.flatMap { all($0.key, $0.found) }
+    case .keyPage(let page): page.records.flatMap { all($0, isSetRow: page.hasSetRows) }
     default: []
     }
   }

@@ -6,6 +6,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
+internal import KVWire
 
 /// The records of a read with `--snapshot` or `--from-backup`. A copy continues on its own.
 struct SnapshotPages {
@@ -35,8 +36,10 @@ struct SnapshotPages {
     "replicas", "context", "session",
   ]
 
-  /// The number of keys. With a limit, it can be lower than the number in the range.
+  /// The number of keys, or of members if the keyspace has sets. With a limit, it can be lower than
+  /// the number in the range.
   let count: Int
+  let hasSets: Bool
   let keyspaces: [String]
   private var records: SnapshotRecords
 
@@ -96,6 +99,7 @@ struct SnapshotPages {
       }
     }
     count = spool.count
+    hasSets = spool.map?.keyspace(named: name)?.apSettings.conflict == .set
     keyspaces = spool.map?.keyspaces.map(\.name) ?? []
     records = try spool.records()
   }
@@ -109,7 +113,9 @@ struct SnapshotPages {
       let first: Int = page.count
       switch content {
       case .cp(let record, let expiry): page.append(ShownRecord(key, record, expiry: expiry))
-      case .ap(let values): page += values.map { ShownRecord(key, $0) }
+      case .ap(let values):
+        let found = FoundValues(values: values, context: Bytes())
+        page += ShownRecord.all(FoundKey(key: key, found: found), isSetRow: hasSets)
       }
       bytes += page[first...].reduce(0) { $0 + key.count + $1.value.count }
     }

@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVText
+internal import KVWire
 
 /// The `kvctl import` and `kvctl export` commands.
 enum TransferCommands {
@@ -43,6 +44,9 @@ enum TransferCommands {
         "if-absent", isSetting: false,
         "skip the keys that exist, so that the first record for a key wins. Needs a cp keyspace"),
       Flag(
+        "add", isSetting: false,
+        "import into a counter keyspace that is not empty, and add the values to its counters"),
+      Flag(
         "allow-loss", isSetting: false,
         "accept input that cannot be stored completely, such as unknown fields, leases, siblings"
           + " or a partial etcd response"),
@@ -66,6 +70,9 @@ enum TransferCommands {
       "The last record for a key wins, but consecutive records with different values count as"
         + " siblings. In a keyspace that keeps siblings, every record becomes a sibling. With"
         + " --key, a row fails if its key is missing or repeats an earlier one.",
+      "In a set keyspace, each value is added as a member. In a counter keyspace, each value is"
+        + " added to its counter, so the keyspace must be empty. An increment with an unknown"
+        + " outcome is reported, but is neither repeated nor saved with the failed lines.",
       "Without --allow-loss, a record fails and is not written if a part of it would be lost.",
       "Exits with 1 if any record failed or the input is incomplete, and with 7 if permission for"
         + " any record was denied.",
@@ -81,15 +88,15 @@ enum TransferCommands {
     let client = context.client
     let keys: RowKeys? = try rowKeys(context)
     var file = try LineReader(path: path, isText: true)
-    InterruptionNote.enable(
-      prefix: "kvctl: the import was interrupted (records imported: ",
-      suffix: "); you can repeat it with the same input")
+    noteInterruption("you can repeat it with the same input")
     defer { InterruptionNote.disable() }
     let map: ClusterMap? = try await map(with: options.keyspace, context)
     let keyspace: KeyspaceDescriptor? = map?.keyspace(named: options.keyspace)
+    // If the keyspace is unknown, assume the case in which a value could be lost.
+    let conflict: KVBase.ConflictPolicy = keyspace?.apSettings.conflict ?? .lastWriteWins
     let sender = PutSender(
       client: client, options: options, condition: settings.isOn("if-absent") ? .ifAbsent : .always,
-      pages: map.flatMap { WritePages(client, options, in: $0) })
+      pages: map.flatMap { WritePages(client, options, in: $0) }, conflict: conflict)
     if settings.isOn("if-absent"), keyspace?.mode == .ap {
       throw UsageError(
         "--if-absent needs a cp keyspace, but '\(options.keyspace)' is an ap keyspace")
@@ -107,10 +114,14 @@ enum TransferCommands {
     let given = settings.text("failures")
     let isInput = given.map { $0 != "-" && file.isSameFile(as: $0) } ?? false
     let retryFile = RetryFile(input: path, given: given, isInput: isInput)
-    // If the keyspace is unknown, assume the case in which a value could be lost.
+    if conflict == .counter {
+      try await prepareCounters(replacesInput: isInput, context)
+    } else if settings.isOn("add"), keyspace != nil {
+      throw UsageError("--add applies only to a counter keyspace")
+    }
     var importer = Importer(
       parallel: parallel, timeout: context.timeout, retryFile: retryFile,
-      keepsSiblings: keyspace?.keepsSiblings ?? false, lane: sender.lane(of:)
+      conflict: conflict, lane: sender.lane(of:)
     ) {
       let results: [Importer.PutResult] = await sender.put($0)
       for case .imported in results { InterruptionNote.increment() }
@@ -122,12 +133,39 @@ enum TransferCommands {
     let kept = try? saved.get()
     // The saved records have a header if they need one, and their format must not be guessed again.
     let again = settings.command(
-      again: [kept ?? path], adding: ["--format=\(reader.retryFormat)"],
-      omitting: ["failures", "format", "header"])
+      again: [kept ?? path],
+      adding: ["--format=\(reader.retryFormat)"] + (conflict == .counter ? ["--add"] : []),
+      omitting: ["failures", "format", "header", "add"])
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
     if importer.wasDenied { return .notAuthorised }
     return importer.isComplete ? .ok : .other
+  }
+
+  private static func noteInterruption(_ remedy: String) {
+    InterruptionNote.enable(
+      prefix: "kvctl: the import was interrupted (records imported: ", suffix: "); \(remedy)")
+  }
+
+  /// Throws if the import could add a value twice.
+  private static func prepareCounters(replacesInput: Bool, _ context: Context) async throws {
+    guard !replacesInput else {
+      throw UsageError(
+        "the file for the failed lines is the input, whose counters a retry could add twice; name"
+          + " another file")
+    }
+    var options: CallOptions = try context.options()
+    options.consistency = options.consistency ?? .all
+    var pages = ScanPages(keysWithPrefix: Bytes(), context.client, options)
+    while !context.settings.isOn("add"), let keys: [Bytes] = try await pages.next()?.scannedKeys {
+      guard keys.isEmpty else {
+        throw KVError(
+          .rejected, .conditionFailed,
+          "keyspace '\(options.keyspace)' is not empty, and an import adds to its counters; import"
+            + " into a new keyspace, or use --add to add the values")
+      }
+    }
+    noteInterruption("repeat it only in an empty keyspace, or it adds twice")
   }
 
   /// Endpoints of two clusters and invalid credentials end the import. Any other failure returns
@@ -190,6 +228,7 @@ enum TransferCommands {
         + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
         + " value per key. A value with a time to live has the field \"expires_at_ms\", its expiry"
         + " time in milliseconds since 1970.",
+      "A counter is one line. Each member of a set is one line, with the member as its value.",
       "An export cannot contain leases, or Redis hashes, lists, sets, sorted sets and streams."
         + " If it finds such a key, it exits with 4, unless --allow-loss is given. A backup"
         + " includes them. An export to standard output or a pipe reads the keys twice, to find"

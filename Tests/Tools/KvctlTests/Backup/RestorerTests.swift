@@ -118,6 +118,31 @@ private final class EmptyCluster: OperatorHost {
 
   @Test func anUndisturbedRestoreCompletes() async throws { try await restore(aborts: 0) }
 
+  @Test(arguments: [ConflictPolicy.counter, .set], [true, false])
+  func mergeableKeyspacesNeedTheSixthVersion(_ conflict: ConflictPolicy, isFull: Bool) async {
+    let (cluster, plain) = prepare()
+    cluster.map.withLock { $0.version = .fifth }
+    var map: ClusterMap = cluster.map.withLock { $0 }
+    map.version = .sixth
+    _ = map.apply(.createKeyspace(name: "new", mode: .ap, quorum: APSettings(conflict: conflict)))
+    var manifest = BackupManifest(createdMilliseconds: 1, map: map)
+    manifest.partitions = plain.manifest.partitions
+    let source = BackupSource(name: "backup", manifest: manifest) { _, _ in { nil } }
+    let before: ClusterMap = cluster.map.withLock { $0 }
+    let error = await #expect(throws: OperatorError.self) {
+      if isFull {
+        _ = try await Restorer(
+          host: cluster, source: source, timeout: .seconds(1), keepsTokens: false
+        ).run()
+      } else {
+        try await KeyspaceRestorer(host: cluster, source: source, timeout: .seconds(1))
+          .run("new", as: "new")
+      }
+    }
+    #expect(String(describing: error).contains("needs cluster version 6"))
+    #expect(cluster.map.withLock { $0 } == before)
+  }
+
   @Test func aReplacementIsLoadedAgainIfTheOldVersionsOvertakeIt() async throws {
     let (cluster, source) = prepare()
     try await replace(cluster, from: source)
