@@ -164,7 +164,12 @@ def test_snapshots(programs, capsys, monkeypatch):
 
 
 def test_mergeable(programs, capsys, monkeypatch):
-    for name, value in {"ROUNDS": 1, "MANY_KEYS": 200, "LARGE_SET": 200, "WARMUP_SECONDS": 0}.items():
+    for name, value in {
+        "ROUNDS": 1,
+        "MANY_KEYS": 200,
+        "LARGE_SET": 200,
+        "WARMUP_SECONDS": 0,
+    }.items():
         monkeypatch.setattr(mergeable, name, value)
     assert "calls failed" not in mergeable.report(programs, None, seconds=1)
     counters, sets = read_tables(capsys.readouterr().out)

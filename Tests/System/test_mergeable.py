@@ -115,7 +115,9 @@ def test_set_commands(cluster):
     kvctl.run("set", "add", "73", "00ff", "--hex", *own)
     assert kvctl.run("set", "ls", "73", "--hex", *own) == "00ff\n61\n63\n"
     kvctl.run("set", "add", "s", "c", "--ttl", "1ms", *own)
-    cluster.wait_until(lambda: require(kvctl.run("set", "count", "s", *own) == "2\n", "not expired"))
+    cluster.wait_until(
+        lambda: require(kvctl.run("set", "count", "s", *own) == "2\n", "not expired")
+    )
 
     kvctl.run("import", cluster.records_file(members(*SETS)), *own)
     assert kvctl.json("del", "a", *own) == [{"key": "a", "existed": True, "removed": 3}]
@@ -147,7 +149,9 @@ def test_refusals(cluster):
         refused(kvctl, 2, "'periodic' requires", *new, "--durability", "periodic")
         refused(kvctl, 2, "cannot be sloppy", "keyspace", "set", name, "--sloppy")
         step = {"name": "a", "put": {"keyspace": name, "key": "k", "value": ""}}
-        (file := cluster.folder / "saga.json").write_text(json.dumps({"name": "s", "steps": [step]}))
+        (file := cluster.folder / "saga.json").write_text(
+            json.dumps({"name": "s", "steps": [step]})
+        )
         refused(kvctl, 2, conflict, "saga", "run", file)
     refused(kvctl, 2, "no bounds", "incr", "up", "--max", 99, *likes)
     refused(kvctl, 2, "no time to live", "incr", "up", "--ttl", "1h", *likes)
@@ -237,18 +241,28 @@ def test_repair_and_salvage(programs, port):
 
         cluster.wait_until(is_stable)
         cluster.stop_node(3)
-        run(sys.executable, ROOT / "Tests/Advice/lose_records.py", cluster.data(3), r"cart\0tea", "up")
+        run(
+            sys.executable,
+            ROOT / "Tests/Advice/lose_records.py",
+            cluster.data(3),
+            r"cart\0tea",
+            "up",
+        )
         cluster.start_node(3)
         cluster.wait_ready()
 
         def is_listed() -> None:
-            assert "member tea of cart in carts" in kvctl.attempt("repair", *carts)[1]
+            output = kvctl.attempt("repair")[1]
+            assert "member tea of cart in carts" in output and "up in likes" in output
 
         cluster.wait_until(is_listed)
-        print(kvctl.attempt("repair", "--restore"))
-        print(kvctl.attempt("get", "up", "--replicas", *likes))
+        code, output, errors = kvctl.attempt("repair", "--restore")
+        assert code == 1 and "up in likes" in output and "could add twice" in errors
         kvctl.run("repair", *carts)
-        print(kvctl.attempt("del", "up", "--consistency", "all", *likes), kvctl.attempt("incr", "up", 5, *likes), kvctl.attempt("repair"))
+        assert kvctl.run("get", "up", "--consistency", "all", *likes) == "5\n"
+        kvctl.run("del", "up", "--consistency", "all", *likes)
+        assert kvctl.run("incr", "up", 5, "--consistency", "all", *likes) == "5\n"
+        kvctl.run("repair")
 
         for node in (1, 2):
             cluster.stop_node(node)
