@@ -167,7 +167,7 @@ struct Importer {
       // Only the first failures are shown, and no file has this record.
       progress.clear()
       let key: String = Escaping.printable(record.key?.array ?? [])
-      let cause: String = String(text.prefix { $0 != ";" }).escaped
+      let cause = String(text.prefix { $0 != ";" }).escaped
       Console.err("\(record.place): outcome unknown for counter '\(key)': \(cause)")
       tally.unknownIncrements += 1
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
