@@ -13,6 +13,8 @@ package struct HistoryOperation: Hashable, Sendable {
     /// Compare-and-set: `value` replaces `expected`. In both fields, `nil` means that the key is
     /// absent.
     case cas
+    /// For a set, `value` is the element removed. In a mergeable set or counter, `result` is 1 if
+    /// the delete found its target, and otherwise 0.
     case delete
     /// For a counter, `value` is the number added and `result` is the sum returned. For a set,
     /// `value` is the element added.

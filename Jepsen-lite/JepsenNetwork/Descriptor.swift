@@ -54,28 +54,34 @@ enum Descriptor {
   }
 
   /// Opens a TCP listener on a free port.
-  static func listen() throws(NetworkError) -> (descriptor: Int32, port: UInt16) {
+  static func listen(on wanted: UInt16? = nil) throws(NetworkError) -> (
+    descriptor: Int32, port: UInt16
+  ) {
     let made = tcp()
     guard made >= 0 else { throw NetworkError("can't create a socket", error: errno) }
-    let bound = unsafe with(loopback, 0) { unsafe bind(made, $0, $1) }
+    // A chosen port may still have closed connections of an earlier run.
+    if wanted != nil { set(made, SOL_SOCKET, SO_REUSEADDR) }
+    let bound = unsafe with(loopback, wanted ?? 0) { unsafe bind(made, $0, $1) }
     guard bound == 0, Glibc.listen(made, Int32(NetworkLimits.listenBacklog)) == 0,
       let port = addresses(of: made)?.localPort
     else {
       let error = errno
       Glibc.close(made)
-      throw NetworkError("can't listen on 127.0.0.1", error: error)
+      throw NetworkError(
+        "can't listen on 127.0.0.1" + (wanted.map { ":\($0)" } ?? ""), error: error)
     }
     return (made, port)
   }
 
   /// Opens a TCP listener and a UDP socket with the same port number.
-  static func listenWithDatagrams() throws(NetworkError) -> (
+  static func listenWithDatagrams(on wanted: UInt16? = nil) throws(NetworkError) -> (
     listener: Int32, datagrams: Int32, port: UInt16
   ) {
     for _ in 0..<NetworkLimits.portAttempts {
-      let (listener, port) = try listen()
+      let (listener, port) = try listen(on: wanted)
       if let datagrams = bindDatagrams(to: port) { return (listener, datagrams, port) }
       Glibc.close(listener)
+      if let wanted { throw NetworkError("UDP port \(wanted) on 127.0.0.1 is in use") }
     }
     throw NetworkError("no port on 127.0.0.1 is free for both TCP and UDP")
   }

@@ -31,9 +31,11 @@ package final class Network: Sendable {
 
   /// Opens a proxy for traffic from the endpoint `from` to the endpoint `to`, which listens on port
   /// `target`. Returns the proxy's port on 127.0.0.1. The proxy forwards both TCP connections and
-  /// UDP datagrams.
-  package func openLink(from: Endpoint, to: Endpoint, target: UInt16) throws -> UInt16 {
-    let made = try Descriptor.listenWithDatagrams()
+  /// UDP datagrams. It listens on `port`, or on any free port if that is `nil`.
+  package func openLink(from: Endpoint, to: Endpoint, target: UInt16, port: UInt16? = nil) throws
+    -> UInt16
+  {
+    let made = try Descriptor.listenWithDatagrams(on: port)
     let listener = Listener(descriptor: made.listener, to: to, target: target, from: from)
     try core.board.withLock { board throws(NetworkError) in
       try board.listen(listener, datagrams: made.datagrams, from: from)
@@ -49,12 +51,12 @@ package final class Network: Sendable {
   ///   - candidates: The processes to inspect; by default, all visible processes.
   ///   - source: Called on one of the network's own threads.
   package func openLinkIdentifyingSource(
-    to: Endpoint, target: UInt16,
+    to: Endpoint, target: UInt16, port: UInt16? = nil,
     candidates: @escaping @Sendable () -> [pid_t] = { SourceSearch.allProcesses() },
     source: @escaping @Sendable (pid_t) -> Endpoint?
   ) throws -> UInt16 {
     try startFinder()
-    let made = try Descriptor.listen()
+    let made = try Descriptor.listen(on: port)
     let search = SourceSearch(bell: core.finderBell, candidates: candidates, source: source)
     let listener = Listener(
       descriptor: made.descriptor, to: to, target: target, from: nil, search: search)

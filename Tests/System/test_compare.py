@@ -27,7 +27,7 @@ def comparison(programs):
         yield Path(folder)
 
 
-@pytest.fixture(params=range(4), ids=["cp", "quorum", "one", "siblings"])
+@pytest.fixture(params=range(5), ids=["cp", "quorum", "one", "siblings", "mergeable"])
 def column(request, comparison):
     return Column(comparison, request.param)
 
@@ -60,6 +60,9 @@ class Column:
                 self.calls.append(call)
             elif call["done"]:
                 self.final.setdefault(call["key"], call.get("value") or [])
+
+    def additions(self, prefix):
+        return [c for c in self.calls if c["op"] == "add" and c["key"].startswith(prefix)]
 
     def during(self, phase, nodes=(1, 2, 3)):
         def phase_of(call):
@@ -98,7 +101,7 @@ class Column:
 
     def ages(self, additions):
         """For each read of a set, the age of the oldest of these additions that it missed."""
-        sets = {call["key"] for call in self.calls if call["op"] == "add" and "error" not in call}
+        sets = {call["key"] for call in self.additions("set") if "error" not in call}
         return [
             max(
                 [0]
@@ -177,9 +180,10 @@ def test_service(column):
             for field in ("node_availability", "client_availability"):
                 assert column.figures[field][3 in cell["nodes"]] == pytest.approx(share, abs=1e-4)
             side = ", ".join(f"n{node}" for node in cell["nodes"])
-            assert column.shows(f"availability at {side}", share, share < 0.5)
+            relative = share / column.figures["availability_before"][3 in cell["nodes"]]
+            assert column.shows(f"availability at {side}", share, relative < 0.5)
             served = rf"at {side} were served in (.*?)(, and |\.)"
-            assert column.is_named(served) == (share >= 0.95)
+            assert column.is_named(served) == (relative >= 0.95)
             unserved = rf"at {side} were [^.]*not served in (.*?)(, and |\.)"
             assert column.is_named(unserved) == (share < 0.05)
     calls = column.during("during")
@@ -243,12 +247,13 @@ def test_recovery(column):
 
 
 def test_sets(column):
-    additions = [call for call in column.calls if call["op"] == "add"]
+    additions = column.additions("set")
     acknowledged = [call for call in additions if call["done"]]
     lost = [call for call in acknowledged if call["value"] not in column.final[call["key"]]]
     kept = [call for call in acknowledged if call not in lost]
-    unraced = sum(
-        not any(
+
+    def is_raced(call):
+        return any(
             other is not call
             and other["key"] == call["key"]
             and (other["done"] or other.get("end_ns") is None)
@@ -256,8 +261,8 @@ def test_sets(column):
             and call["start_ns"] <= (other.get("end_ns") or math.inf)
             for other in additions
         )
-        for call in lost
-    )
+
+    unraced = sum(not is_raced(call) for call in lost)
     ages = column.ages(kept)
     stale = sum(age > 0 for age in ages)
     expected = {
@@ -284,15 +289,36 @@ def test_sets(column):
     assert ("to_fault" in causes) == (column.figures["name"] == "one")
     if column.figures["name"] == "quorum":
         assert set(causes) <= {"in_races"}
-    ages = column.ages(acknowledged)
+    can_race = column.figures["name"] in ("quorum", "one")
+    ages = column.ages([call for call in acknowledged if not (can_race and is_raced(call))])
     missed = sum(age > 0 for age in ages)
     expected = {"reads": len(ages), "stale_reads": missed, "oldest_ns": max(ages)}
     assert column.figures["staleness"] == expected
-    marked = stale if set(causes) <= {"in_races"} else missed
-    assert column.shows("stale reads", missed / len(ages), marked >= 0.02 * len(ages))
-    answer = "no" if lost or missed else "yes"
+    assert column.shows("stale reads", missed / len(ages), missed >= 0.02 * len(ages))
+    assert (missed == 0) == (column.figures["name"] in ("cp", "quorum"))
+    answer = "no" if lost or any(column.ages(acknowledged)) else "yes"
     assert next(iter(column.cells)) == "linearizable"
     assert column.figures["linearizable"] == column.cells["linearizable"].lstrip("✗ ") == answer
+
+
+def test_counters(column):
+    """Each amount is a distinct power of four, so the final value shows the lost ones."""
+    lost, increments = 0, column.additions("counter")
+    values = {key: value or 0 for key, value in column.final.items()}
+    for call in sorted(increments, key=lambda call: abs(call["value"])):
+        if values[call["key"]] // abs(call["value"]) % 4:
+            values[call["key"]] -= call["value"]
+        else:
+            lost += call["done"]
+    name = column.figures["name"]
+    assert column.figures["increments"] == sum(call["done"] for call in increments)
+    assert bool(increments) == (name != "siblings")
+    assert column.figures["lost_increments"] == lost
+    assert name == "quorum" or (lost > 0) == (name == "one")
+    if name == "mergeable":
+        for nodes in ([1, 2], [3]):
+            writes = [call for call in column.during("during", nodes) if call["op"] == "add"]
+            assert {call["key"][:3] for call in writes if call["done"]} == {"set", "cou"}
 
 
 def test_paused_nodes_with_fewer_replicas_than_nodes(programs):

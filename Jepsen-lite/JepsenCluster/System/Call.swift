@@ -16,6 +16,9 @@ package enum Call: Hashable, Sendable {
   /// Deletes the record if it still has the version from an earlier response.
   case deleteVersion(key: String, version: UInt64)
   case add(key: String, delta: Int64)
+  /// Adds a member to a set that the system itself merges. A `read` returns all its members.
+  case insert(key: String, member: String)
+  case remove(key: String, member: String)
   /// Returns all keys with the prefix and their values, in key order.
   case scan(prefix: String)
   /// Runs a multi-record workflow (a saga in kvstore) and returns when it has ended. The result's
@@ -68,7 +71,7 @@ package struct CallResult: Hashable, Sendable {
   package var outcome: Outcome
   /// For `read` and `pop`: the value, or `nil` if there is none. For `run`: the `WorkflowEnd`.
   package var value: String?
-  /// For `read`: additional values from concurrent writes.
+  /// For `read`: additional values from concurrent writes, or the members of a set.
   package var siblings: [String] = []
   /// For `read`: the causal context that a write must pass to supersede the returned values. Empty
   /// if the system has no such context.
@@ -78,7 +81,7 @@ package struct CallResult: Hashable, Sendable {
   package var version: UInt64 = 0
   /// For `add`: the new value of the counter.
   package var sum: Int64?
-  /// For `delete`: whether there was a record, if the system reports that.
+  /// For `delete` and `remove`: whether it found its target, if the system reports that.
   package var existed: Bool?
   /// For `scan`: the records found.
   package var entries: [Entry] = []

@@ -73,14 +73,16 @@ final class KVAPClient: SystemClient {
   }
 
   func perform(_ call: Call, timeout: Duration) async -> CallResult {
+    guard let key: String = Self.key(of: call) else { return CallResult(.unsupported) }
+    let home: KVKeyspace = keyspace.home(of: key)
     let deadline = ContinuousClock.now + timeout
     var answer = CallResult(.refused("timed out before the request was sent"))
     let order = rotation.withLock { $0.order() }
-    let replicas = holders(of: call)?.map { $0 - 1 } ?? order
+    let replicas = holders(key)?.map { $0 - 1 } ?? order
     for at in order.filter(replicas.contains) + order.filter({ !replicas.contains($0) }) {
       let left = deadline - ContinuousClock.now
       guard left > .zero else { break }
-      answer = await perform(call, by: clients[at], timeout: left)
+      answer = await perform(call, in: home, by: clients[at], timeout: left)
       guard case .refused = answer.outcome else {
         rotation.withLock { $0.refusals[at] = 0 }
         break
@@ -91,20 +93,26 @@ final class KVAPClient: SystemClient {
     return answer
   }
 
-  private func holders(of call: Call) -> [Int]? {
+  private static func key(of call: Call) -> String? {
     switch call {
-    case .read(let key, _), .write(let key, _), .replace(let key, _, _), .delete(let key):
-      holders(key)
-    case .compareAndSet, .deleteVersion, .add, .scan, .run, .push, .pop: nil
+    case .read(let key, _), .write(let key, _), .replace(let key, _, _), .delete(let key),
+      .add(let key, _), .insert(let key, _), .remove(let key, _):
+      key
+    case .compareAndSet, .deleteVersion, .scan, .run, .push, .pop: nil
     }
   }
 
-  private func perform(_ call: Call, by client: Client, timeout: Duration) async -> CallResult {
+  private func perform(
+    _ call: Call, in keyspace: KVKeyspace, by client: Client, timeout: Duration
+  ) async -> CallResult {
     let seen = session.withLock { $0 }
     let options = Options(keyspace: keyspace.name, timeout: timeout, session: seen)
     let consistency = keyspace.consistency
     do throws(KVError) {
       switch call {
+      case .read(let key, let asked) where keyspace.conflict == .set:
+        return await members(
+          of: client.set(key, consistency: level(of: asked, seen), options: options))
       case .read(let key, let asked):
         let found = try await client.find(
           key, consistency: level(of: asked, seen), options: options)
@@ -126,15 +134,42 @@ final class KVAPClient: SystemClient {
           )
           .receipt)
       case .delete(let key):
-        return answer(
-          try await client.delete(key, consistency: consistency, options: options).receipt)
-      case .compareAndSet, .deleteVersion, .add, .scan, .run, .push, .pop:
+        let deleted = try await client.delete(key, consistency: consistency, options: options)
+        var answer = answer(deleted.receipt)
+        answer.existed = deleted.existed
+        return answer
+      case .add(let key, let delta):
+        let added = try await client.add(key, delta, consistency: consistency, options: options)
+        var answer = answer(added.receipt)
+        answer.sum = added.value
+        return answer
+      case .insert(let key, let member):
+        try await client.set(key, consistency: consistency, options: options).insert(member)
+        return CallResult(.done)
+      case .remove(let key, let member):
+        var answer = CallResult(.done)
+        answer.existed =
+          try await client.set(key, consistency: consistency, options: options).remove(member)
+        return answer
+      case .compareAndSet, .deleteVersion, .scan, .run, .push, .pop:
         return CallResult(.unsupported)
       }
     } catch {
       return CallResult(
         error.outcome == .rejected ? .refused(error.message) : .unknown(error.message))
     }
+  }
+
+  private func members(of set: MemberSet) async -> CallResult {
+    var answer = CallResult(.done)
+    do {
+      for try await member in set.members {
+        answer.siblings.append(String(decoding: member.bytes, as: UTF8.self))
+      }
+    } catch {
+      return CallResult(error)
+    }
+    return answer
   }
 
   private func level(of asked: Call.Level, _ seen: SessionToken) -> Consistency {
@@ -162,7 +197,7 @@ extension Client {
     throws(KVError)
   {
     let closed = Self.closedPorts.withLock { held in
-      while held.count < ports.count, let port = HeldPort() { held.append(port) }
+      while held.count < ports.count, let port = try? HeldPort.next() { held.append(port) }
       return held.map(\.port)
     }
     guard closed.count >= ports.count else {

@@ -8,8 +8,7 @@ package struct KVKeyspace: Hashable, Sendable {
   /// Consistency level of calls to an ap keyspace, except stale and session reads. `nil` means that
   /// this is a cp keyspace.
   package var level: KVBase.QuorumLevel?
-  /// Whether concurrent writes are kept as siblings. Otherwise the last write wins.
-  package var keepsSiblings: Bool
+  package let conflict: KVBase.ConflictPolicy
   /// Whether any node accepts writes at level `one`.
   package let isSloppy: Bool
   /// Whether all keys are in one partition.
@@ -17,13 +16,14 @@ package struct KVKeyspace: Hashable, Sendable {
   private(set) var hasHistory = false
 
   package init(
-    _ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false,
+    _ name: String, level: KVBase.QuorumLevel? = nil,
+    conflict: KVBase.ConflictPolicy = .lastWriteWins,
     isSloppy: Bool = false
   ) {
     self.name = name
     self.level = level
     self.isSloppy = isSloppy
-    self.keepsSiblings = keepsSiblings
+    self.conflict = conflict
   }
 
   /// The default keyspace, which exists in every cluster and is linearizable.
@@ -42,8 +42,29 @@ package struct KVKeyspace: Hashable, Sendable {
     return keyspace
   }
 
+  /// The start of the keys that `counters` stores.
+  package static let counterPrefix: String = "counter"
+
+  /// Whether one of two concurrent updates of a record may be lost.
+  package var lastWriteWins: Bool { level != nil && conflict == .lastWriteWins }
+
+  /// A keyspace of sets cannot store counters, so its clients keep them in this second keyspace.
+  package var counters: KVKeyspace? {
+    conflict == .set ? KVKeyspace("\(name)-counters", level: level, conflict: .counter) : nil
+  }
+
+  /// The keyspace that stores `key`.
+  func home(of key: String) -> KVKeyspace {
+    key.hasPrefix(Self.counterPrefix) ? counters ?? self : self
+  }
+
   var mode: KeyspaceMode {
-    level == nil ? .cp : .ap(conflict: keepsSiblings ? .siblings : .lastWriteWins)
+    switch conflict {
+    case .lastWriteWins: level == nil ? .cp : .ap(conflict: .lastWriteWins)
+    case .siblings: .ap(conflict: .siblings)
+    case .counter: .ap(conflict: .counter)
+    case .set: .ap(conflict: .set)
+    }
   }
 
   /// The client library's equivalent of `level`. Meaningful only for an ap keyspace.

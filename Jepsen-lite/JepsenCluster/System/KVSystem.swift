@@ -33,6 +33,8 @@ package final class KVSystem: SystemUnderTest {
     package var usesTLS = false
     /// The front end that the workload's clients use instead of the client library.
     package var frontEnd: KVFrontEndProtocol?
+    /// The front ends that every node opens for the user's own clients.
+    package var openFrontEnds: [KVFrontEndProtocol] = []
     /// Whether the Redis port returns the unconfirmed elements of blocking pops to their keys.
     package var redelivers = false
     /// The replication factor with which the cluster starts. `nil` selects the harness's default.
@@ -52,6 +54,7 @@ package final class KVSystem: SystemUnderTest {
   private let frontEnds: KVFrontEnds?
   private let version = Locked("")
   private let starts = Locked(0)
+  private let openPorts = Locked<[(kind: KVFrontEndProtocol, node: Int, held: HeldPort)]>([])
   /// Whether the keyspaces exist.
   private let isPrepared = Locked(false)
 
@@ -119,6 +122,17 @@ package final class KVSystem: SystemUnderTest {
   package func configure(_ layout: Layout) throws {
     if usesTLS { members.credentials = try KVCredentials(layout) }
     try frontEnds?.reservePorts(nodes: layout.nodes)
+    for kind in settings.openFrontEnds {
+      for node in 1...layout.nodes {
+        let held: HeldPort = try HeldPort.next()
+        openPorts.withLock { $0.append((kind, node, held)) }
+      }
+    }
+  }
+
+  /// The addresses of `Settings.openFrontEnds`, once the cluster has started.
+  package var openAddresses: [(kind: KVFrontEndProtocol, node: Int, address: String)] {
+    openPorts.withLock { $0.map { ($0.kind, $0.node, "127.0.0.1:\($0.held.port)") } }
   }
 
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
@@ -147,6 +161,7 @@ package final class KVSystem: SystemUnderTest {
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []
+    for port in openAddresses where port.node == node { command += port.kind.flags(port.address) }
     if settings.redelivers { command.append("--redis-redeliver") }
     if !settings.workers.isEmpty {
       let start = starts.withLock { count in
@@ -164,12 +179,13 @@ package final class KVSystem: SystemUnderTest {
   }
 
   package func prepare() async throws {
-    for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
+    let keyspaces: [KVKeyspace] = settings.keyspaces + settings.keyspaces.compactMap(\.counters)
+    for keyspace in keyspaces where keyspace != .defaultKeyspace {
       if keyspace.hasHistory {
         try await members.admin().createHistoryKeyspace(keyspace.name)
       } else if keyspace.isSloppy {
         try await members.admin().createSloppyKeyspace(
-          keyspace.name, conflict: keyspace.keepsSiblings ? .siblings : .lastWriteWins)
+          keyspace.name, conflict: keyspace.conflict == .siblings ? .siblings : .lastWriteWins)
       } else if keyspace.isPinned {
         try await members.admin().createPinnedKeyspace(keyspace.name)
       } else {
@@ -177,7 +193,7 @@ package final class KVSystem: SystemUnderTest {
       }
     }
     isPrepared.withLock { $0 = true }
-    let names = settings.keyspaces.map(\.name)
+    let names = keyspaces.map(\.name)
     try await members.credentials?.addUser(of: names, on: nodes, by: members)
     let deadline = ContinuousClock.now + HarnessLimits.recovery
     while hasHolders, let problem = await healthProblem() {

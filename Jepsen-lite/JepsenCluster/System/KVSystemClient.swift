@@ -51,7 +51,7 @@ final class KVSystemClient: SystemClient {
         timeout)
     case .scan(let prefix): await scan(prefix, timeout)
     case .run(let workflow): await run(workflow, timeout)
-    case .push, .pop: CallResult(.unsupported)
+    case .push, .pop, .insert, .remove: CallResult(.unsupported)
     }
   }
 

@@ -89,10 +89,7 @@ package final class LocalCluster: Sendable {
     hasSeparatePeerPorts: Bool, usesFaultLibrary: Bool, hasLocalClients: Bool = false
   ) throws -> LocalCluster {
     let nodes = try makeNodes(count, folder, usesFaultLibrary: usesFaultLibrary)
-    let ports = try (0..<count * (hasSeparatePeerPorts ? 2 : 1)).map { _ in
-      guard let port = HeldPort() else { throw ClusterFailure("no free port was found") }
-      return port
-    }
+    let ports = try (0..<count * (hasSeparatePeerPorts ? 2 : 1)).map { _ in try HeldPort.next() }
     let clientPorts = ports.prefix(count).map(\.port)
     let peerPorts = ports.suffix(count).map(\.port)
     let network = try Network(isFramed: hasFramedLinks)
@@ -101,17 +98,18 @@ package final class LocalCluster: Sendable {
       if hasDirectedPorts {
         for from in 1...count where from != to {
           links[from - 1][to - 1] = try network.openLink(
-            from: .node(from), to: .node(to), target: peerPorts[to - 1])
+            from: .node(from), to: .node(to), target: peerPorts[to - 1], port: PortSequence.next())
         }
       } else {
         let port = try network.openLinkIdentifyingSource(
-          to: .node(to), target: peerPorts[to - 1],
+          to: .node(to), target: peerPorts[to - 1], port: PortSequence.next(),
           source: { pid in nodes.first { $0.pid == pid }.map { .node($0.number) } })
         for from in 1...count { links[from - 1][to - 1] = port }
       }
     }
     let clientLinks = try (1...count).map {
-      try network.openLink(from: .clients, to: .node($0), target: clientPorts[$0 - 1])
+      try network.openLink(
+        from: .clients, to: .node($0), target: clientPorts[$0 - 1], port: PortSequence.next())
     }
     var layout = Layout(
       folder: folder, nodes: count, clientPorts: clientPorts, peerPorts: peerPorts, links: links,
@@ -120,7 +118,8 @@ package final class LocalCluster: Sendable {
       layout.localClientLinks = try (1...count).map { localNode in
         try (1...count).map {
           try network.openLink(
-            from: .clientsBeside(localNode), to: .node($0), target: clientPorts[$0 - 1])
+            from: .clientsBeside(localNode), to: .node($0), target: clientPorts[$0 - 1],
+            port: PortSequence.next())
         }
       }
     }

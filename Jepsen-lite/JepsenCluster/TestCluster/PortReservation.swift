@@ -1,5 +1,6 @@
 internal import Glibc
 internal import JepsenSupport
+internal import KVBase
 
 /// Reserves a loopback port for a node, even while the node is down between restarts.
 ///
@@ -33,15 +34,19 @@ struct PortReservation: ~Copyable, Sendable {
     return nil
   }
 
-  private static func reserve(_ port: UInt16) -> PortReservation? {
+  /// - Parameter isReused: Accepts a port that still has closed connections of an earlier run.
+  fileprivate static func reserve(_ port: UInt16, isReused: Bool = false) -> PortReservation? {
     let made = socket(AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
     guard made >= 0 else { return nil }
-    // Bind before setting SO_REUSEADDR, so that the bind fails if the port is in use in any way.
-    let status = unsafe LoopbackAddress.with(port: port) { unsafe bind(made, $0, $1) }
-    var yes: Int32 = 1
-    let set = unsafe setsockopt(
-      made, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size))
-    guard status == 0, set == 0 else {
+    func allowReuse() -> Bool {
+      var yes: Int32 = 1
+      return unsafe setsockopt(
+        made, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size)) == 0
+    }
+    // Without SO_REUSEADDR, the bind fails if the port is in use in any way.
+    guard !isReused || allowReuse(),
+      unsafe LoopbackAddress.with(port: port, { unsafe bind(made, $0, $1) }) == 0, allowReuse()
+    else {
       close(made)
       return nil
     }
@@ -60,8 +65,34 @@ final class HeldPort: Sendable {
   private let reservation: PortReservation
   var port: UInt16 { reservation.port }
 
-  init?() {
-    guard let made = PortReservation.make() else { return nil }
-    reservation = made
+  private init(_ reservation: consuming PortReservation) { self.reservation = reservation }
+
+  /// Reserves the next port of `PortSequence`, or any free port if that has not been started.
+  static func next() throws(SystemProblem) -> HeldPort {
+    guard let port: UInt16 = PortSequence.next() else {
+      guard let made = PortReservation.make() else { throw SystemProblem("no free port was found") }
+      return HeldPort(made)
+    }
+    guard let made = PortReservation.reserve(port, isReused: true) else {
+      throw SystemProblem("port \(port) is in use: choose another --first-port")
+    }
+    return HeldPort(made)
+  }
+}
+
+/// The consecutive ports that this process and its nodes use, if the user has chosen the first.
+package enum PortSequence {
+  /// Leaves room for the ports of the largest cluster.
+  package static let firstPorts: ClosedRange<Int> = 1024...64_000
+
+  private static let upcoming = Locked<UInt16?>(nil)
+
+  package static func start(at port: Int?) { upcoming.withLock { $0 = port.map { UInt16($0) } } }
+
+  static func next() -> UInt16? {
+    upcoming.withLock { port in
+      defer { port? += 1 }
+      return port
+    }
   }
 }

@@ -146,7 +146,11 @@ extension Guarantees {
   ///
   /// - Parameter survivorsOnly: Counts only the elements of the final set. A keyspace then looks
   ///   fresher the more updates it loses.
-  package func setStaleness(finalFrom: UInt64, survivorsOnly: Bool = false) -> Staleness {
+  /// - Parameter ignoresRaces: Leaves out the additions that overlapped another one. If the last
+  ///   write wins, even a linearizable read can miss those.
+  package func setStaleness(
+    finalFrom: UInt64, survivorsOnly: Bool = false, ignoresRaces: Bool = false
+  ) -> Staleness {
     var result = Staleness(versions: [], times: [], unwritten: 0)
     for key in keys where key.isSet(history) {
       let added = key.additions.map { history[$0] }
@@ -154,6 +158,9 @@ extension Guarantees {
       if survivorsOnly {
         guard let (elements, _) = lastElements(of: key, finalFrom) else { continue }
         expected = added.filter { $0.value.map(elements.contains) ?? false }
+      }
+      if ignoresRaces {
+        expected.removeAll { one in added.contains { $0.value != one.value && gap($0, one) == 0 } }
       }
       for read in key.reads where history[read].startNanoseconds < finalFrom {
         let start = history[read].startNanoseconds

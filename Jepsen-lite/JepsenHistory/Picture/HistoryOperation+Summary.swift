@@ -14,6 +14,7 @@ extension HistoryOperation {
     case .pop: words = answered ? "pop -> \(Self.short(value))" : "pop"
     case .write: words = "write \(Self.short(value))"
     case .cas: words = "cas \(Self.short(expected)) -> \(Self.short(value))"
+    case .delete where value != nil && result != nil: words = "delete \(Self.short(value))"
     case .delete, .release: words = kind.rawValue
     case .add, .append, .push: words = "\(kind.rawValue) \(Self.short(value))"
     case .transfer: words = Self.transfer(value)

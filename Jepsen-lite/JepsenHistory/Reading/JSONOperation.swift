@@ -105,6 +105,7 @@ struct JSONOperation {
   private var unusedField: Field? {
     if expected != nil, kind != .cas { return .expected }
     switch kind {
+    case .delete where result == 0 || result == 1: return nil
     case .read, .cas, .delete, .append, .scan, .generate, .txn, .push, .pop:
       return result == nil ? nil : .result
     default: return nil

@@ -26,8 +26,16 @@ package struct ComparisonAnalysis: Sendable {
   struct Availability {
     /// Counts the service by any node.
     var clients: Double?
-    /// Counts a client as unserved while its own node is down.
+    /// Counts a client as unserved while its own node is down. Only the JSON reports it.
     var nodes: Double?
+    /// As `clients`, for the time before the first fault.
+    var before: Double?
+
+    /// `clients` as a share of `before`. A slow machine lowers both.
+    var relative: Double? {
+      guard let before, before > 0 else { return clients }
+      return clients.map { $0 / before }
+    }
   }
 
   package struct CallCounts: Hashable, Sendable {
@@ -106,7 +114,8 @@ package struct ComparisonAnalysis: Sendable {
       sides.map {
         Availability(
           clients: $0.availability(during: periods),
-          nodes: $0.availability(during: periods, downtime: downtime))
+          nodes: $0.availability(during: periods, downtime: downtime),
+          before: during == 0 ? nil : $0.availability(during: phases[0].intervals))
       }
     }
     recoveries = calls.map { sides in

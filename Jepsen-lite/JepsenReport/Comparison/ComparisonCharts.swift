@@ -62,7 +62,7 @@ struct ComparisonCharts {
         let side = analysis.sides.firstIndex { $0.nodes.contains(node) } ?? 0
         let call = periods.call(operation)
         if operation.isCompleted { sides[side][slot(call.end)] += 1 }
-        if operation.kind == .add, operation.outcome == .ok {
+        if operation.kind == .add, operation.outcome == .ok, operation.value?.text != nil {
           added[slot(call.end)].acknowledged += 1
         }
       }

@@ -3,6 +3,10 @@ internal import JepsenHistory
 /// Summarizes each keyspace's availability, lost writes, staleness and convergence in sentences.
 struct ComparisonNarrative {
   static let lastWriteWins = "A keyspace in which the last write wins allows such losses."
+  static let availability: String =
+    "Availability is the share of time in which the clients' calls completed within a second."
+  /// A machine is busy if more than this share of the calls before the fault failed or was slow.
+  private static let busyShare: Double = 0.1
   /// The replication factor of a `kvnode` cluster that has at least as many nodes.
   private static let defaultReplication = 3
 
@@ -39,6 +43,27 @@ struct ComparisonNarrative {
     return text
   }
 
+  /// Warns that the machine has affected the figures. Empty if there is no sign of that.
+  var machine: [String] {
+    let before = analysis.during == 0 ? [] : analysis.cells.flatMap { $0[0].map(\.calls) }
+    let tried: Int = before.reduce(0) { $0 + $1.tried }
+    let late: Int = before.reduce(0) { $0 + $1.slow + $1.failed }
+    var signs: [String] = []
+    if record.stalledNanoseconds > 0 {
+      signs.append("it stalled the cluster for \(Numbers.seconds(record.stalledNanoseconds))")
+    }
+    if Double(late) > Self.busyShare * Double(tried) {
+      signs.append(
+        "\(Numbers.grouped(late)) of \(Numbers.grouped(tried)) calls before the fault failed or "
+          + "took over \(Numbers.slow)")
+    }
+    guard !signs.isEmpty else { return [] }
+    return [
+      "The machine was busy: \(signs.joined(separator: ", and ")). An idle machine has a higher "
+        + "availability, lower latencies and fewer races."
+    ]
+  }
+
   /// Explains how the clients of a dead node can be served. Empty if no node was down.
   var failover: [String] {
     let nodes = analysis.downtime.nodes
@@ -50,7 +75,7 @@ struct ComparisonNarrative {
   }
 
   func sentences(_ at: Int) -> [String] {
-    service(at) + [loss(at), age(at), convergence(at)].compactMap(\.self)
+    service(at) + [loss(at), increments(at), age(at), convergence(at)].compactMap(\.self)
   }
 
   /// Returns one sentence per side, about the calls that were in flight during the faults.
@@ -72,10 +97,14 @@ struct ComparisonNarrative {
       return "were not served: \(Numbers.grouped(calls.failed)) of \(all) failed"
         + (calls.answered > 0 ? rest : "")
     }
-    let availability = share.flatMap { $0 < 1 ? Numbers.percent($0) : nil }
-    return "completed \(Numbers.grouped(calls.answered)) of \(all)"
-      + (calls.slow > 0 ? ", \(Numbers.grouped(calls.slow)) of them in over \(Numbers.slow)" : "")
-      + (availability.map { ", for an availability of \($0)" } ?? "")
+    let slow: String = Numbers.grouped(calls.slow)
+    guard let share, share < 1 else {
+      return "completed \(Numbers.grouped(calls.answered)) of \(all)"
+        + (calls.slow > 0 ? ", \(slow) of them in over \(Numbers.slow)" : "")
+    }
+    // A share of completed calls would look like a second figure for the availability.
+    return "had an availability of \(Numbers.percent(share)), with "
+      + "\(Numbers.grouped(calls.failed)) failed and \(slow) slow calls"
   }
 
   func loss(_ at: Int) -> String? {
@@ -98,16 +127,26 @@ struct ComparisonNarrative {
       + (keyspace.lastWriteWins ? Self.lastWriteWins : "This keyspace must not lose any.")
   }
 
+  private func increments(_ at: Int) -> String? {
+    let counts: Guarantees.AdditionCounts = record.keyspaces[at].increments
+    guard counts.acknowledged > 0 else { return nil }
+    return "The counters lost \(counts.lost.isEmpty ? "none" : Numbers.grouped(counts.lost.count)) "
+      + "of \(Numbers.grouped(counts.acknowledged)) acknowledged increments."
+  }
+
   private func age(_ at: Int) -> String? {
     let staleness = record.keyspaces[at].staleness
     guard let oldest = staleness.times.last else { return nil }
     let stale = staleness.staleReads
-    guard stale > 0 else { return "No read of a set was stale." }
-    let onlyLost = stale - record.keyspaces[at].survivorStaleness.staleReads
-    let hasLosses = onlyLost > 0 && !record.keyspaces[at].additions.lost.isEmpty
+    let raced: Int = record.keyspaces[at].racedReads
+    let races: String =
+      raced == 0
+      ? ""
+      : " Updates lost in client races were missing from \(Numbers.grouped(raced)) "
+        + "\(stale > 0 ? "other " : "")read\(raced == 1 ? "" : "s")."
+    guard stale > 0 else { return "No read of a set was stale." + races }
     return "\(Numbers.grouped(stale)) of \(Numbers.grouped(staleness.versions.count)) reads of the "
-      + "sets \(stale == 1 ? "was" : "were") stale, by at most \(Numbers.duration(oldest))."
-      + (hasLosses ? " \(Numbers.grouped(onlyLost)) of them missed only lost updates." : "")
+      + "sets \(stale == 1 ? "was" : "were") stale, by at most \(Numbers.duration(oldest))." + races
   }
 
   private func convergence(_ at: Int) -> String? {

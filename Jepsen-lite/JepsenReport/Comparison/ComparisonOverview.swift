@@ -6,8 +6,8 @@ internal import JepsenHistory
 /// Slow calls are never marked, and each limit lies far from the figures that a partition causes.
 struct ComparisonOverview {
   /// An election or a busy machine costs a few seconds, whereas an isolated side stays near zero.
-  private static let minimumAvailability = 0.5
-  /// At level quorum, a race can hide an addition from a few reads.
+  static let minimumAvailability = 0.5
+  /// At level one, replica lag makes a few reads stale even without a fault.
   private static let markedStaleShare = 0.02
 
   struct Cell {
@@ -25,8 +25,8 @@ struct ComparisonOverview {
     var cells: [Cell]
   }
 
-  /// Indexed by entry of `ComparisonAnalysis.sides`. A side has a second row if a node was down.
-  let availability: [[Row]]
+  /// Indexed by entry of `ComparisonAnalysis.sides`.
+  let availability: [Row]
   /// The updates that were lost to the fault.
   let lost: Row
   /// The causes of lost updates that have a row. Replica lag has one only if it lost an update.
@@ -37,10 +37,9 @@ struct ComparisonOverview {
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
     availability = analysis.sides.enumerated().map { at, side in
-      let shares = analysis.availability.map { $0[at] }
-      let own = Row(name: "availability at \(side.name)", cells: shares.map { Self.cell($0.nodes) })
-      guard side.nodes.contains(where: analysis.downtime.nodes.contains) else { return [own] }
-      return [own, Row(name: "  with failover", cells: shares.map { Self.cell($0.clients) })]
+      Row(
+        name: "availability at \(side.name)", cells: analysis.availability.map { Self.cell($0[at]) }
+      )
     }
     let losses = record.keyspaces.map { LossCounts($0.additions, record.run.faults) }
     func row(of cause: Guarantees.LossCause) -> Row {
@@ -60,10 +59,13 @@ struct ComparisonOverview {
       return Cell(text: Numbers.grouped(sides.map(\.slow).reduce(0, +)))
     }
     let latencies = analysis.duringP99.map { Cell(text: $0.map(Numbers.duration) ?? "–") }
-    let service = availability.flatMap(\.self) + Self.puts(record, analysis)
+    let service = availability + Self.puts(record, analysis)
     rows =
       Self.linearizability(record.keyspaces) + service + causes.map(row) + [
-        Row(name: "stale reads", cells: zip(record.keyspaces, losses).map(Self.staleness)),
+        Row(
+          name: "increments lost",
+          cells: record.keyspaces.map { Self.increments($0, record.run.faults) }),
+        Row(name: "stale reads", cells: record.keyspaces.map(Self.staleness)),
         Row(name: "slow calls (> \(Numbers.slow))", cells: slow),
         Row(name: "p99 latency", cells: latencies),
         Row(name: "time to converge", cells: record.keyspaces.map(Self.convergence)),
@@ -75,17 +77,18 @@ struct ComparisonOverview {
     let period = analysis.phases.count == 1 ? "the whole run" : "the time under faults"
     let failover =
       analysis.downtime.nodes.isEmpty
-      ? "" : "A dead or paused node has none. With failover, other nodes may serve its clients. "
+      ? "" : "Other nodes may serve the clients of a dead or paused node. "
     return """
       A run is linearizable if its calls behaved as if on a single copy of the data. \
       A register is read or written in one call. \
-      An update reads a set and writes it back with one more element. \
-      In a race, two updates overlap and the last write erases the other, with or without a fault. \
-      A stale read misses an acknowledged update, even one that was lost. \
-      Availability is the share of time in which calls completed within a second. \(failover)\
+      An update adds an element to a set. Unless the keyspace is mergeable, it reads the set and \
+      writes it back. If the last write wins, so does an increment of a counter. \
+      In a race, two of them overlap and the last write erases the other, with or without a fault. \
+      A stale read misses an acknowledged update that was not in a race. \
+      \(ComparisonNarrative.availability) \(failover)\
       Availability, slow calls and latency cover \(period). \
-      A ✗ marks a "no" and availability below 50 %. It also marks lost updates and 2 % or more \
-      stale reads, unless races explain them.
+      A ✗ marks a "no", less than half of the availability before the fault, 2 % or more stale \
+      reads, and losses that races do not explain.
       """
   }
 
@@ -100,12 +103,17 @@ struct ComparisonOverview {
     ]
   }
 
-  private static func staleness(_ keyspace: ComparedKeyspace, _ losses: LossCounts) -> Cell {
-    let reads = keyspace.staleness.versions.count
-    var cell = cell(keyspace.staleness.staleReads, of: reads)
-    // One race makes all later reads of its set stale, and a busy machine has more races.
-    let hasOnlyRaces = keyspace.lastWriteWins && losses.total == losses[.race]
-    let count = (hasOnlyRaces ? keyspace.survivorStaleness : keyspace.staleness).staleReads
+  private static func increments(_ keyspace: ComparedKeyspace, _ faults: [FaultRecord]) -> Cell {
+    let losses = LossCounts(keyspace.increments, faults)
+    var cell = cell(losses.total, of: keyspace.increments.acknowledged)
+    cell.isMarked = losses.total > (keyspace.lastWriteWins ? losses[.race] : 0)
+    return cell
+  }
+
+  private static func staleness(_ keyspace: ComparedKeyspace) -> Cell {
+    let reads: Int = keyspace.staleness.versions.count
+    let count: Int = keyspace.staleness.staleReads
+    var cell = cell(count, of: reads)
     cell.isMarked = count > 0 && Double(count) >= markedStaleShare * Double(reads)
     return cell
   }
@@ -127,9 +135,11 @@ struct ComparisonOverview {
     }
   }
 
-  private static func cell(_ availability: Double?) -> Cell {
-    guard let availability else { return Cell(text: "–") }
-    return Cell(text: Numbers.percent(availability), isMarked: availability < minimumAvailability)
+  private static func cell(_ availability: ComparisonAnalysis.Availability) -> Cell {
+    guard let share = availability.clients, let relative = availability.relative else {
+      return Cell(text: "–")
+    }
+    return Cell(text: Numbers.percent(share), isMarked: relative < minimumAvailability)
   }
 
   private static func cell(_ count: Int, of all: Int) -> Cell {

@@ -83,8 +83,8 @@ struct ComparisonPage {
     let losses = overview.causes.map { (kind: "bar \($0.style)", name: "update lost \($0.label)") }
     html += Page.legend(ComparisonCharts.callLegend + losses)
     for (at, keyspace) in record.keyspaces.enumerated() {
-      let sides = overview.availability.enumerated().map { side, rows in
-        (rows.map { caption($0, at) }.joined(separator: ","), charts.availability(at, side: side))
+      let sides = overview.availability.enumerated().map { side, row in
+        (caption(row, at), charts.availability(at, side: side))
       }
       html += Self.heading(keyspace)
       html += Self.panels(sides + [(caption(overview.lost, at), charts.updates(at))])

@@ -13,9 +13,14 @@ package struct ComparedKeyspace: Sendable {
   /// How many additions to the shared test sets were acknowledged, and which of them were lost. All
   /// clients add to the same sets.
   package var additions: Guarantees.AdditionCounts
-  /// Staleness of the reads of the shared sets.
+  /// The same for the increments of the shared counters.
+  package var increments = Guarantees.AdditionCounts()
+  /// Staleness of the reads of the shared sets. If the last write wins, it ignores the updates that
+  /// overlapped another one.
   package var staleness: Guarantees.Staleness
-  /// As `staleness`, but a missed update counts only if it was not lost.
+  /// The number of reads that missed only the updates that `staleness` ignores.
+  package var racedReads: Int = 0
+  /// As `staleness`, but a missed update counts if and only if it was not lost.
   package var survivorStaleness = Guarantees.Staleness(versions: [], times: [], unwritten: 0)
   package var linearizability = Linearizability()
   /// Convergence is measured with marker records written during the faults; `probeRecords` is their
@@ -49,6 +54,8 @@ package struct ComparisonRecord: Sendable {
   package var run: RunRecord
   package var keyspaces: [ComparedKeyspace]
   package var cuts: [NodeCut] = []
+  /// The time for which the machine stalled the cluster during the load.
+  package var stalledNanoseconds: UInt64 = 0
 
   package init(run: RunRecord, keyspaces: [ComparedKeyspace]) {
     self.run = run

@@ -23,6 +23,7 @@ struct ComparisonSummary {
       "replication":\(run.replication),
       "started_at":\(quoted(run.startedAt)),"load_ns":\(run.loadEndNanoseconds),
       \(HintReport.heldJSON(of: run)),
+      "stalled_ns":\(record.stalledNanoseconds),
       "faults":[\(faults.joined(separator: ",\n"))],
       "keyspaces":[\(keyspaces.joined(separator: ",\n"))],
       "command":\(quoted(run.command))}
@@ -56,6 +57,9 @@ struct ComparisonSummary {
       "registers_linearizable":\(found.registers.map { JSON.quoted($0.rawValue) } ?? "null"),
       "node_availability":[\(list(sides.map(\.nodes)))],\
       "client_availability":[\(list(sides.map(\.clients)))],
+      "availability_before":[\(list(sides.map(\.before)))],
+      "increments":\(keyspace.increments.acknowledged),\
+      "lost_increments":\(keyspace.increments.lost.count),
       "staleness":{"reads":\(staleness.versions.count),"stale_reads":\(staleness.staleReads),\
       "oldest_ns":\(staleness.times.last ?? 0)},
 

@@ -17,8 +17,8 @@ struct ComparisonTable {
       for (side, nodes) in analysis.sides.enumerated() {
         let cells = analysis.cells.map { $0[phase][side] }
         let group = "\(about.name), clients at \(nodes.name)"
-        add(group, "reads completed", cells.map { Self.share($0.reads) })
-        add(nil, "writes completed", cells.map { Self.share($0.writes) })
+        add(group, "reads completed", cells.map { Numbers.grouped($0.reads.answered) })
+        add(nil, "writes completed", cells.map { Numbers.grouped($0.writes.answered) })
         add(nil, "failed calls", cells.map { Numbers.grouped($0.calls.failed) })
         add(nil, "slow calls", cells.map { Numbers.grouped($0.calls.slow) })
         add(nil, "p99 latency", cells.map { Self.time($0.p99) })
@@ -47,14 +47,15 @@ struct ComparisonTable {
       })
     add(nil, "max adds missed", staleness.map { $0.versions.last.map(Numbers.grouped) ?? "–" })
     add(nil, "max staleness", staleness.map { Self.time($0.times.last ?? 0) })
+    let increments = record.keyspaces.map(\.increments)
+    add("counters", "acknowledged adds", increments.map { Numbers.grouped($0.acknowledged) })
+    add(
+      nil, "lost adds",
+      increments.map { $0.acknowledged == 0 ? "–" : Numbers.grouped($0.lost.count) })
   }
 
   private mutating func add(_ group: String?, _ name: String, _ cells: [String]) {
     lines.append(Line(group: group, name: name, cells: cells))
-  }
-
-  private static func share(_ share: ComparisonAnalysis.CallCounts) -> String {
-    share.tried == 0 ? "–" : Numbers.percent(Double(share.answered) / Double(share.tried))
   }
 
   private static func time(_ nanoseconds: UInt64) -> String {

@@ -30,8 +30,10 @@ struct ComparisonText {
     let rows: [(name: String, cells: [String])] =
       [("", names)] + overview.rows.map { ($0.name, $0.cells.map(\.markedText)) }
     let nameWidth = rows.map(\.name.count).max() ?? 0
-    // Five keyspaces, or a side with many nodes, need narrower columns.
-    let width = min(Self.cellWidth, (TextReport.columns - nameWidth) / max(1, names.count))
+    // Five keyspaces, or a side with many nodes, need narrower columns, but each cell must fit.
+    let fitting: Int = (TextReport.columns - nameWidth) / max(1, names.count)
+    let widest: Int = rows.flatMap(\.cells).map(\.count).max() ?? 0
+    let width: Int = max(min(Self.cellWidth, fitting), widest + 1)
     let lines = rows.map { row in
       row.name + String(repeating: " ", count: nameWidth - row.name.count)
         + Self.aligned(row.cells, width: width) + "\n"

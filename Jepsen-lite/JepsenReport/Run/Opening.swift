@@ -12,6 +12,10 @@ struct Opening {
       run, success: "The store kept every guarantee that was checked.",
       failure: service.words.failure)
     paragraphs += service.words.failover + service.words.service(0)
+    if service.words.analysis.availability[0].contains(where: { ![nil, 0, 1].contains($0.clients) })
+    {
+      paragraphs.append(ComparisonNarrative.availability)
+    }
     if status == .passed, service.hasFailedCalls {
       paragraphs.append("A failed call got an error or no reply, which breaks no guarantee.")
     }
@@ -29,9 +33,11 @@ struct Opening {
       guard found.count < names.count else { return "every keyspace" }
       return "the keyspaces \(found.dropLast().joined(separator: ", ")) and \(last)"
     }
-    paragraphs += [words.cluster] + words.failover
+    paragraphs += [words.cluster] + words.machine + words.failover
     for (at, side) in analysis.sides.enumerated() {
-      let levels = analysis.availability.map { Service($0[at].clients) }
+      let levels = zip(analysis.availability, analysis.cells).map {
+        Service($0[at], $1[analysis.during][at].calls)
+      }
       let parts = Service.allCases.compactMap { level in
         keyspaces { levels[$0] == level }.map { "\(level.rawValue) in \($0)" }
       }
@@ -41,14 +47,18 @@ struct Opening {
     var sentences = Guarantees.LossCause.allCases.compactMap { cause in
       keyspaces { losses[$0][cause] > 0 }.map { "In \($0), updates were lost \(cause.reason)." }
     }
+    let counters = record.keyspaces.map { LossCounts($0.increments, record.run.faults) }
+    if let names = keyspaces(where: { counters[$0].total > 0 }) {
+      sentences.append("In \(names), counters lost increments.")
+    }
     if sentences.isEmpty, record.keyspaces.contains(where: { $0.additions.acknowledged > 0 }) {
       sentences = ["No update was lost."]
     } else if !sentences.isEmpty, !record.run.faults.isEmpty,
-      losses.allSatisfy({ $0[.fault] == 0 })
+      (losses + counters).allSatisfy({ $0[.fault] == 0 })
     {
       sentences.insert("No update was lost to the fault.", at: 0)
     }
-    if status == .passed, losses.contains(where: { $0.total > 0 }) {
+    if status == .passed, (losses + counters).contains(where: { $0.total > 0 }) {
       sentences.append(ComparisonNarrative.lastWriteWins)
     }
     if !sentences.isEmpty { paragraphs.append(sentences.joined(separator: " ")) }
@@ -92,14 +102,23 @@ struct Opening {
   }
 }
 
-/// The availability of one side, in words.
+/// The availability of one side, in words. It is judged against the time before the fault.
 private enum Service: String, CaseIterable {
   case full = "served"
+  /// Nearly all calls completed, but some had to wait, for example for an election.
+  case interrupted = "served with interruptions"
   case partial = "served only in part"
   case absent = "not served"
   case unmeasured = "not measured"
 
-  init(_ availability: Double?) {
-    self = availability.map { $0 < 0.05 ? .absent : $0 < 0.95 ? .partial : .full } ?? .unmeasured
+  init(_ availability: ComparisonAnalysis.Availability, _ calls: ComparisonAnalysis.CallCounts) {
+    guard let share = availability.clients, let relative = availability.relative else {
+      self = .unmeasured
+      return
+    }
+    let isInterrupted: Bool =
+      relative >= ComparisonOverview.minimumAvailability && calls.failed * 100 <= calls.tried
+    self =
+      share < 0.05 ? .absent : relative >= 0.95 ? .full : isInterrupted ? .interrupted : .partial
   }
 }

@@ -16,8 +16,12 @@ struct ComparisonArguments {
       "ap; as one, but any node accepts writes"
     ),
     (
-      "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
+      "siblings", KVKeyspace("siblings", level: .one, conflict: .siblings),
       "ap; one replica answers; conflicting writes are kept"
+    ),
+    (
+      "mergeable", KVKeyspace("mergeable", level: .one, conflict: .set),
+      "ap; one replica answers; sets and counters merge"
     ),
     ("all", KVKeyspace("all", level: .all), "ap; all replicas answer; last write wins"),
   ]
@@ -57,7 +61,7 @@ struct ComparisonArguments {
     if let scenario { run.append("--schedule=\(scenario.path)") }
     let shared = [
       "schedule", "nemesis", "rate", "clients", "nodes", "seed", "bin", "force", "timeout",
-      "replication",
+      "replication", "first-port",
     ]
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
@@ -172,7 +176,7 @@ struct ComparisonArguments {
     var run = load
     run.mode = keyspace.level == nil ? .cp : .ap
     run.level = keyspace.level ?? .quorum
-    run.keepsSiblings = keyspace.keepsSiblings
+    run.conflict = keyspace.conflict
     run.isSloppy = keyspace.isSloppy
     // The injected faults are stored as a schedule file in the keyspace's output directory.
     run.schedule = load.faults.isEmpty ? nil : StoredRun.schedule

@@ -32,9 +32,9 @@ package enum ComparisonCommand: HarnessCommand {
       ),
       Flag("nemesis", value: "N,…", "use these nemeses instead: see jepsen-lite run --help"),
       Flag(
-        "levels", value: "L,…", default: "quorum,one,siblings",
-        "ap keyspaces to compare with cp: quorum, one, sloppy, siblings, all; --levels cp runs "
-          + "cp alone; a scenario that sets sloppy adds it to the default"),
+        "levels", value: "L,…", default: "quorum,one,siblings,mergeable",
+        "ap keyspaces to compare with cp: quorum, one, sloppy, siblings, mergeable, all; "
+          + "--levels cp runs cp alone; a scenario that sets sloppy adds it to the default"),
       Flag(
         "rate", value: "N", default: "150",
         "operations per second in each keyspace; 0 means no limit"),
@@ -44,6 +44,7 @@ package enum ComparisonCommand: HarnessCommand {
       Flag(
         "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
       RunCommand.tlsFlag,
+      RunCommand.firstPortFlag,
       Flag("seed", value: "N", default: "1", "random seed"),
       Flag(
         "out", value: "DIR",
@@ -72,6 +73,7 @@ package enum ComparisonCommand: HarnessCommand {
       parsed.load.out, command: parsed.command, replacing: parsed.load.replacesRun,
       schedule: parsed.load.schedule)
     for remark in parsed.load.remarks { Terminal.printError(remark) }
+    PortSequence.start(at: parsed.load.firstPort)
     let record: ComparisonRecord
     do {
       record = try await ComparisonPlan(arguments: parsed, system: system, folder: folder)

@@ -88,6 +88,7 @@ struct ComparisonPlan {
     run.replicaSets = system.replicaSets(of: keyspaces.flatMap { $0.history.map(\.key) })
     var record = ComparisonRecord(run: run, keyspaces: keyspaces)
     record.cuts = NodeCuts.all(in: run)
+    record.stalledNanoseconds = UInt64(stalled / .nanoseconds(1))
     record.run.liveVerdicts = [healed]
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.run.liveVerdicts.append(ends)
@@ -162,7 +163,8 @@ struct ComparisonPlan {
         }
         group.addTask {
           let probe = ConvergenceProbe(
-            system: system, layout: cluster.layout, keyspace: column.keyspace)
+            system: system, layout: cluster.layout,
+            keyspace: column.keyspace.counters ?? column.keyspace)
           let marks = ConvergenceProbe.Markers()
           let writing = Task { await probe.write(marks, clock) }
           let done = await faults.value
@@ -209,13 +211,18 @@ struct ComparisonPlan {
     let sets = Guarantees(history.filter(KeyPart.sets.has))
     var keyspace = ComparedKeyspace(
       name: column.name, about: column.about,
-      lastWriteWins: column.keyspace.level != nil && !column.keyspace.keepsSiblings,
+      lastWriteWins: column.keyspace.lastWriteWins,
       history: inLoad, verdicts: checks.verdicts + liveVerdicts,
       additions: sets.additions(finalFrom: run.finalNanoseconds),
-      staleness: sets.setStaleness(finalFrom: run.finalNanoseconds),
+      staleness: sets.setStaleness(
+        finalFrom: run.finalNanoseconds, ignoresRaces: column.keyspace.lastWriteWins),
       probeRecords: converged.records, convergenceNanoseconds: converged.nanoseconds)
     keyspace.survivorStaleness = sets.setStaleness(
       finalFrom: run.finalNanoseconds, survivorsOnly: true)
+    keyspace.racedReads =
+      sets.setStaleness(finalFrom: run.finalNanoseconds).staleReads - keyspace.staleness.staleReads
+    keyspace.increments = Guarantees(CounterDigits.asSets(history.filter(KeyPart.counters.has)))
+      .additions(finalFrom: run.finalNanoseconds)
     keyspace.linearizability = checks.linearizability
     return (keyspace, liveVerdicts)
   }

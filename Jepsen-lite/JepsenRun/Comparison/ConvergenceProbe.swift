@@ -61,7 +61,9 @@ struct ConvergenceProbe {
     while !Task.isCancelled {
       number += 1
       let key = "mark-\(place)-\(number)"
-      let answer = await client.perform(.write(key: key, value: "x"), timeout: Self.timeout)
+      let call: Call =
+        keyspace.conflict == .counter ? .add(key: key, delta: 1) : .write(key: key, value: "x")
+      let answer = await client.perform(call, timeout: Self.timeout)
       if answer.outcome == .done { marks.add(key, at: clock.now) }
       try? await Task.sleep(for: Self.interval)
     }

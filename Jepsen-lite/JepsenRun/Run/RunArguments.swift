@@ -35,7 +35,7 @@ struct RunArguments: Hashable, Sendable {
   /// Mode of the keyspace that the clients use. `level` applies only to an ap keyspace.
   var mode: Mode
   var level: QuorumLevel
-  var keepsSiblings: Bool
+  var conflict: ConflictPolicy
   var isSloppy: Bool
   let logKeep: String?
   let workers: [Int]?
@@ -49,6 +49,8 @@ struct RunArguments: Hashable, Sendable {
   let frontEnd: KVFrontEndProtocol?
   let redelivers: Bool
   let keepsData: Bool
+  /// It depends on the machine, so `command` omits it.
+  let firstPort: Int?
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
   /// Whether each client belongs to a node, and is cut off together with it.
@@ -68,7 +70,11 @@ struct RunArguments: Hashable, Sendable {
     if let name = parsed.positionals.first { scenario = try Scenario(name, readFile: readFile) }
     let stored = try RunConfig.settings(inFiles: parsed.flags["config"] ?? [], readFile)
     let settings = Settings(RunCommand.spec, parsed, stored: (scenario?.settings ?? []) + stored)
-    workload = try settings.word("workload", among: WorkloadCatalog.all.map(\.name))
+    let policies: [ConflictPolicy] = [.lastWriteWins, .siblings, .counter, .set]
+    conflict = try settings.choice("conflict", policies.map { ($0.name, $0) }) ?? .lastWriteWins
+    workload =
+      conflict.isMergeable && !settings.isExplicit("workload")
+      ? conflict.name : try settings.word("workload", among: WorkloadCatalog.all.map(\.name))
     nemeses = settings.texts("nemesis").map { $0.lowercased() }
     schedule = settings.text("schedule") ?? scenario?.path
     // A scheduled fault may start after almost a day, and last almost another day.
@@ -85,7 +91,7 @@ struct RunArguments: Hashable, Sendable {
     reads = try settings.word("reads", among: ["read-index", "lease"])
     mode = try settings.choice("mode") ?? .cp
     level = try settings.choice("level", APFlags.levels) ?? .quorum
-    keepsSiblings = try settings.word("conflict", among: ["lww", "siblings"]) == "siblings"
+    firstPort = try settings.integer("first-port", in: PortSequence.firstPorts)
     isSloppy = settings.isOn("sloppy")
     _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
@@ -182,7 +188,7 @@ struct RunArguments: Hashable, Sendable {
       (system == .etcd, Self.kvnodeFlags, "with --system etcd"),
       (system == .kvnode && mode == .cp, ["level", "conflict"], "without --mode ap"),
       (system == .kvnode && mode == .ap, ["reads"], "on an ap keyspace"),
-      (workload == "shop" && keepsSiblings, ["keys"], "on the workload shop with siblings"),
+      (workload == "shop" && conflict != .lastWriteWins, ["keys"], "on a shop without registers"),
       (schedule != nil && isLengthStored, ["seconds"], "with a schedule: use --seconds"),
     ]
     return rules.filter(\.applies).flatMap { rule in
@@ -285,11 +291,13 @@ struct RunArguments: Hashable, Sendable {
       return "the workload \(workload) and its checks rely on consensus, which an ap keyspace does "
         + "not provide: use --mode cp, or one of the workloads \(fitting.joined(separator: ", "))"
     }
-    guard !keepsSiblings || ["set", "shop"].contains(workload) else {
-      return "the workload \(workload) does not handle siblings: use --conflict siblings only with "
-        + "the workloads set and shop"
+    guard conflict != .lastWriteWins else { return nil }
+    guard (conflict == .counter ? ["counter"] : ["set", "shop"]).contains(workload) else {
+      return "the workload \(workload) does not handle --conflict \(conflict.name): use "
+        + (conflict == .counter ? "the workload counter" : "the workload set or shop")
     }
-    return nil
+    guard conflict.isMergeable, isSloppy || frontEnd != nil else { return nil }
+    return "--conflict \(conflict.name) can't be combined with --sloppy or --via"
   }
 
   // MARK: Derived settings
@@ -308,7 +316,7 @@ struct RunArguments: Hashable, Sendable {
     if frontEnd == .redis { return .pinned }
     if frontEnd == .etcd { return .history }
     guard mode == .ap else { return WorkloadCatalog.named(workload)?.keyspace ?? .defaultKeyspace }
-    return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings, isSloppy: isSloppy)
+    return KVKeyspace("ap", level: level, conflict: conflict, isSloppy: isSloppy)
   }
 
   /// Describes a value that `command` could not print on one line, if there is one.
@@ -337,7 +345,7 @@ struct RunArguments: Hashable, Sendable {
     if let bin { words.append(Shell.flag("bin", bin)) }
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
-    if keepsSiblings { words.append("--conflict siblings") }
+    if conflict != .lastWriteWins { words.append("--conflict \(conflict.name)") }
     if isSloppy { words.append("--sloppy") }
     if reads != "read-index" { words.append("--reads \(reads)") }
     if let workers { words.append("--workers " + workers.map(String.init).joined(separator: ",")) }

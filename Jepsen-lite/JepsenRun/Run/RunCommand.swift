@@ -16,6 +16,11 @@ package enum RunCommand: HarnessCommand {
     "replicas of each key; kvnode itself defaults to 3 (default: one per node, up to 7, or up to 3 "
       + "with a sloppy keyspace)")
 
+  static let firstPortFlag = Flag(
+    "first-port", value: "PORT",
+    "use consecutive ports from this one for the nodes and then the proxies (default: any free "
+      + "ports)")
+
   /// Returns the value of `replicationFlag`.
   static func replication(in settings: Settings, nodes: Int) throws(UsageError) -> Int? {
     let factor = try settings.integer("replication", in: MapLimits.replicationFactors)
@@ -81,7 +86,10 @@ package enum RunCommand: HarnessCommand {
         "kvnode's linearizable reads: read-index or lease"),
       Flag("mode", value: "M", default: "cp", "mode of the keyspace under test: cp or ap"),
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
-      Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
+      Flag(
+        "conflict", value: "C", default: "lww",
+        "conflict policy for ap: lww, siblings, counter or set; the last "
+          + "two select the workload of the same name"),
       Flag("sloppy", "with --level one, let any node accept writes"),
       Flag(
         "via", value: "P",
@@ -91,6 +99,7 @@ package enum RunCommand: HarnessCommand {
         "redeliver",
         "with the workload queue, start the nodes with --redis-redeliver and allow no lost job"),
       tlsFlag,
+      firstPortFlag,
       Flag(
         "workers", value: "N,…", "workers of each kvnode; each start takes the next number"),
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
@@ -150,6 +159,7 @@ package enum RunCommand: HarnessCommand {
       // The stored command names this file. The injected faults replace it at the end.
       _ = folder.write(StoredRun.schedule, arguments.faults.map { "\($0)\n" }.joined())
     }
+    PortSequence.start(at: arguments.firstPort)
     let record: RunRecord
     do {
       record = try await RunPlan(arguments, system, folder).execute()

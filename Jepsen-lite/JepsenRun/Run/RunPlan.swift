@@ -123,7 +123,7 @@ struct RunPlan {
     for client in connections + [own] { await client.close() }
     record.history = recorder.history()
     record.replicaSets = system.replicaSets(of: record.history.map(\.key))
-    if arguments.mode == .ap, !arguments.keepsSiblings {
+    if arguments.keyspace.lastWriteWins {
       record.lastWriteWinsAdditions = Guarantees(record.history).additions(finalFrom: finalFrom)
     }
     log("checking \(record.history.count) operations")
@@ -262,7 +262,7 @@ struct RunPlan {
         (
           name: "keyspace",
           value: "ap, at level \(arguments.level.name)"
-            + (arguments.keepsSiblings ? ", keeping siblings" : "")
+            + ", conflict policy \(arguments.conflict.name)"
             + (arguments.isSloppy ? ", sloppy" : "")
         ))
     } else if arguments.system == .kvnode {

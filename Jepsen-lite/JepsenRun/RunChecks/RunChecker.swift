@@ -41,7 +41,13 @@ struct RunChecker {
     case .overriddenWrites: [overriddenWrites]
     case .ifLinearizable(let model): [ifLinearizable(model)]
     case .lostAdditions: [lostAdditions]
-    case .setStaleness: [staleness(guarantees.setStaleness(finalFrom: finalFrom), of: "sets")]
+    case .setStaleness(let ignoresRaces):
+      [
+        staleness(
+          guarantees.setStaleness(finalFrom: finalFrom, ignoresRaces: ignoresRaces), of: "sets")
+      ]
+    case .merges(let model, let rules, let isQuorum):
+      rules.map(MergeCheck(history, of: model, isQuorum: isQuorum, finalFrom: finalFrom).verdict)
     case .noResurrection: [guarantees.noResurrection()]
     case .readYourWrites: [guarantees.readYourWrites()]
     case .monotonicReads: [guarantees.monotonicReads()]

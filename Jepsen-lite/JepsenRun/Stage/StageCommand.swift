@@ -8,7 +8,10 @@ package enum StageCommand: HarnessCommand {
   package static let spec = CommandSpec(
     "jepsen-lite stage",
     "start a local cluster with a proxy on each link, and inject faults interactively",
-    examples: [("jepsen-lite stage --nodes 5", "start five nodes in ./stage")],
+    examples: [
+      ("jepsen-lite stage --nodes 5", "start five nodes in ./stage"),
+      ("jepsen-lite stage --redis --first-port 7400", "test an application that uses Redis"),
+    ],
     flags: [
       Flag("nodes", value: "N", default: "3", "number of nodes"),
       RunCommand.replicationFlag,
@@ -17,12 +20,20 @@ package enum StageCommand: HarnessCommand {
         "directory for data and logs; files from an earlier run of this command are overwritten"),
       Flag("bin", value: "DIR", "directory of kvnode and kvctl (default: that of jepsen-lite)"),
       RunCommand.tlsFlag,
+      RunCommand.firstPortFlag,
+      Flag("http", "open the HTTP API and the dashboard on every node"),
+      Flag("redis", "open the Redis port on every node"),
+      Flag("etcd", "open the etcd port on every node"),
     ],
     notes: [
       "Reads commands from the prompt and from the named pipe DIR/orders. The script DIR/n1 runs "
         + "kvctl on n1's side of any network partition; DIR/n2 and so on do the same for the "
-        + "other nodes."
+        + "other nodes.",
+      "A client of a node's HTTP, Redis or etcd port is on that node's side. The file "
+        + "DIR/\(addressFile) lists these ports as shell variables, such as N1_REDIS.",
     ])
+
+  private static let addressFile: String = "addresses"
 
   package static var help: String {
     let commands = ConsoleCommand.overview.split(separator: "\n").map { "  \($0)\n" }
@@ -35,6 +46,8 @@ package enum StageCommand: HarnessCommand {
     var settings = KVSystem.Settings()
     settings.bin = flags.text("bin")
     settings.usesTLS = flags.isOn("tls")
+    settings.openFrontEnds = KVFrontEndProtocol.allCases.filter { flags.isOn($0.rawValue) }
+    PortSequence.start(at: try flags.integer("first-port", in: PortSequence.firstPorts))
     let nodes: Int = try flags.number("nodes", 1...9)
     settings.replication = try RunCommand.replication(in: flags, nodes: nodes)
     let system = try KVSystem(nodes: nodes, settings: settings)
@@ -71,6 +84,7 @@ package enum StageCommand: HarnessCommand {
       try await cluster.start(system)
       var console = ClusterConsole(cluster: cluster, system: system)
       try console.writeClientScripts(in: folder, bin: bin)
+      try listAddresses(of: system, in: folder)
       Terminal.show(welcome(folder, system.nodes))
       let commands = try CommandReader(pipe: folder.file("orders"))
       await console.run(commands)
@@ -82,6 +96,19 @@ package enum StageCommand: HarnessCommand {
     await cluster.shutDown()
     await system.close()
     return code
+  }
+
+  private static func listAddresses(of system: KVSystem, in folder: RunFolder) throws {
+    let lines: [String] = system.openAddresses.map {
+      "N\($0.node)_\($0.kind.rawValue.uppercased())=\($0.address)"
+    }
+    guard Scratch.write(lines.map { $0 + "\n" }.joined(), to: folder.file(addressFile)) else {
+      throw ClusterFailure("can't write \(folder.file(addressFile))")
+    }
+    guard !lines.isEmpty else { return }
+    Terminal.show(
+      "Applications connect to these addresses, listed in \(folder.file(addressFile).escaped):")
+    for line in lines { Terminal.show("  " + line) }
   }
 
   private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {

@@ -56,7 +56,8 @@ struct ListWorkload: Workload {
 
 /// Grow-only sets. Each set is one record, and an addition is a read-modify-write. In an ap
 /// keyspace with siblings, the client that adds the next element merges the siblings. Under
-/// last-write-wins, additions may be lost, and the losses are counted.
+/// last-write-wins, additions may be lost, and the losses are counted. A keyspace with the conflict
+/// policy `set` stores the elements itself.
 struct SetWorkload: Workload {
   static let prefix = "set"
   /// Number of additions to one set in an ap keyspace before a new key replaces it.
@@ -75,8 +76,9 @@ struct SetWorkload: Workload {
   var hotKey: String { "\(Self.prefix)-0" }
   var checks: [Check] {
     guard let keyspace else { return [.linearizable(.set), .noLostWrites] }
-    return keyspace.keepsSiblings
-      ? [.noLostWrites, .setStaleness] : [.lostAdditions, .setStaleness]
+    return keyspace.lastWriteWins
+      ? [.lostAdditions, .setStaleness(ignoresRaces: true)]
+      : [.noLostWrites, .setStaleness(ignoresRaces: false)]
   }
   var kinds: [HistoryOperation.Kind] { [.read, .add] }
 
@@ -88,13 +90,16 @@ struct SetWorkload: Workload {
     let key = activeKeys.use(&caller.random)
     let element = caller.uniqueText()
     let operation = caller.begin(.add, key, value: .text(element))
+    guard keyspace?.conflict != .set else {
+      return caller.end(operation, await caller.perform(.insert(key: key, member: element)))
+    }
     let answer = await caller.readAndReplace(key) {
       (Elements.union($0) + [element]).joined(separator: ",")
     }
     caller.end(operation, answer)
   }
 
-  private static func value(_ siblings: [String]) -> HistoryValue {
+  static func value(_ siblings: [String]) -> HistoryValue {
     .list(Elements.union(siblings).sorted().map { .text($0) })
   }
 

@@ -26,7 +26,7 @@ struct CounterWorkload: Workload {
   }
 
   /// Keeps a non-numeric value as text, so that the check reports it.
-  private static func value(_ text: String?) -> HistoryValue? {
+  static func value(_ text: String?) -> HistoryValue? {
     text.map { text in Int64(text).map { .integer($0) } ?? .text(text) }
   }
 

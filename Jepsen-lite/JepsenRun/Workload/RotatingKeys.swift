@@ -27,20 +27,22 @@ final class RotatingKeys: Sendable {
   }
 
   /// Returns a random active key and counts one use of it.
-  func use(_ random: inout SeededRandom) -> String {
+  func use(_ random: inout SeededRandom) -> String { numberedUse(&random).key }
+
+  /// As `use`, and also returns the number of the key's earlier uses.
+  func numberedUse(_ random: inout SeededRandom) -> (key: String, number: Int) {
     let drawn = random.next()
-    let number = state.withLock { state in
+    return state.withLock { state in
       let position = Int(drawn % UInt64(state.numbers.count))
-      let number = state.numbers[position]
+      let use = ("\(prefix)-\(state.numbers[position])", state.uses[position])
       state.uses[position] += 1
       if state.uses[position] >= usesPerKey {
         state.numbers[position] = state.next
         state.uses[position] = 0
         state.next += 1
       }
-      return number
+      return use
     }
-    return "\(prefix)-\(number)"
   }
 
   /// Every key that has ever been active.

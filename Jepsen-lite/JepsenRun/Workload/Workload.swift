@@ -1,5 +1,6 @@
 internal import JepsenCluster
 internal import JepsenHistory
+internal import KVBase
 
 /// Defines the operations that clients perform and the checks that the resulting history must pass.
 protocol Workload: Sendable {
@@ -73,7 +74,10 @@ enum Check: Hashable, Sendable {
   /// if a set ends up empty despite acknowledged additions.
   case lostAdditions
   /// Measures how stale the reads of sets were.
-  case setStaleness
+  case setStaleness(ignoresRaces: Bool)
+  /// Checks counters or sets whose concurrent writes are merged. With `isQuorum`, each call sees
+  /// the writes that were acknowledged before it started.
+  case merges(MergeCheck.Model, [MergeCheck.Rule], isQuorum: Bool)
   case noResurrection
   case readYourWrites
   case monotonicReads
@@ -121,13 +125,20 @@ enum WorkloadCatalog {
     },
     WorkloadEntry(
       name: "set", text: "add elements to sets, and read them",
-      make: { SetWorkload(keys: $0 ?? 3) }, makeForAP: { SetWorkload(keys: $0 ?? 10, in: $1) }),
+      make: { SetWorkload(keys: $0 ?? 3) },
+      makeForAP: { keys, keyspace -> any Workload in
+        guard keyspace.conflict == .set else { return SetWorkload(keys: keys ?? 10, in: keyspace) }
+        return MemberSetWorkload(keys: keys ?? 10, in: keyspace)
+      }),
     WorkloadEntry(
-      name: "shop", text: "registers and sets together, as used by `compare`",
+      name: "shop", text: "registers, sets and counters, as used by `compare`",
       make: { ShopWorkload(keys: $0) }, makeForAP: { ShopWorkload(keys: $0, in: $1) }),
-    WorkloadEntry(name: "counter", text: "increment counters and read them") {
-      CounterWorkload(keys: $0 ?? 4)
-    },
+    WorkloadEntry(
+      name: "counter", text: "increment counters and read them",
+      make: { CounterWorkload(keys: $0 ?? 4) },
+      makeForAP: {
+        DigitCounterWorkload(keys: $0 ?? 10, in: $1, deletes: $1.conflict == .counter)
+      }),
     WorkloadEntry(name: "bank", text: "transfer money between accounts and read the balances") {
       BankWorkload(banks: $0 ?? 4)
     },

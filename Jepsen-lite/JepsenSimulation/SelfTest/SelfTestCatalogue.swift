@@ -2,6 +2,7 @@ internal import KVAPEngine
 internal import KVBase
 internal import KVCPEngine
 internal import KVCommand
+internal import KVLeaderless
 internal import KVLog
 internal import KVRaft
 internal import KVSaga
@@ -48,6 +49,10 @@ enum SelfTestCatalogue {
     APEngineFault.readWithoutWriteBack.name: [
       .run(workload: "register", nemesis: "two-slow-disks", extra: ["--mode", "ap"])
     ],
+    MergeableFault.olderTotalKept.name: [mergeable("counter", nemesis: "none")],
+    MergeableFault.deletesAddUp.name: [mergeable("counter", nemesis: "none")],
+    MergeableFault.addSkippedIfPresent.name: [mergeable("set", nemesis: "isolate-follower")],
+    MergeableFault.removeByTime.name: [mergeable("set", nemesis: "isolate-follower")],
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
     SagaFault.leftStepRepeated.name: [.run(workload: "journals", nemesis: "none")],
     SagaFault.leftStepHidden.name: [.run(workload: "journals", nemesis: "none")],
@@ -66,6 +71,12 @@ enum SelfTestCatalogue {
     StateFault.oldDeadlineObeyed.name: [.run(workload: "expiry", nemesis: "none")],
     WatchFault.watchRepeatsChange.name: [.run(workload: "watch", nemesis: "none")],
   ]
+
+  private static func mergeable(_ policy: String, nemesis: String) -> SelfTestBackend {
+    .run(
+      workload: policy, nemesis: nemesis,
+      extra: ["--mode", "ap", "--level", "one", "--conflict", policy])
+  }
 
   /// Faults that overlap for a whole run, which no nemesis injects. A run names them in place of a
   /// nemesis.

@@ -29,6 +29,8 @@ enum SelfTestBackend: Hashable, Sendable {
         "records expire on time", "watches deliver", "locks exclude and fence",
         "exact totals with transactions", "no lock remains", "sagas were completed or compensated",
         "every checkout ends", "charges match the checkouts",
+        "each increment counts at most once", "no acknowledged increment lost",
+        "no acknowledged member lost",
       ]
     }
   }

@@ -15,7 +15,7 @@ import Testing
 
   @Test func aPartitionIsTheOnlyArgumentNeeded() throws {
     let parsed = try parse("--partition n3 --seconds 60")
-    #expect(parsed.columns.map(\.name) == ["cp", "quorum", "one", "siblings"])
+    #expect(parsed.columns.map(\.name) == ["cp", "quorum", "one", "siblings", "mergeable"])
     #expect(parsed.load.faults.map(\.description) == ["at 10 s: cut n1,n2/n3 for 60 s"])
     #expect(parsed.load.seconds == 80 && parsed.load.out == "comparison-now")
     #expect(try parse("").load.faults == parsed.load.faults)
@@ -37,7 +37,8 @@ import Testing
   @Test(arguments: [
     "--partition 3", "--partition n4", "--partition n1,n2,n3", "--levels two", "--seconds 0",
     "--partition n1 --nemesis mix", "--schedule none", "--workload set", "--seconds",
-    "--nodes 1", "--nodes 9", "--clients 2", "--nemesis halves,what",
+    "--first-port 80", "--first-port 65535", "--nodes 1", "--nodes 9", "--clients 2",
+    "--nemesis halves,what",
   ])
   func invalidArgumentsAreRefused(_ text: String) {
     let problem = #expect(throws: UsageError.self) { try parse(text) }
@@ -65,6 +66,11 @@ import Testing
     #expect(try parse("--timeout 0.5 --bin there").command.hasSuffix(" --timeout 0.5 --bin there"))
   }
 
+  @Test func theFirstPortIsNotPartOfTheCommand() throws {
+    let parsed = try parse("--first-port 7400")
+    #expect(parsed.load.firstPort == 7400 && !parsed.command.contains("7400"))
+  }
+
   @Test func helpFitsTheScreen() {
     for line in ComparisonCommand.help.split(separator: "\n") {
       #expect(line.count <= 80, "\(line)")
@@ -80,7 +86,7 @@ import Testing
       let words = command.split(separator: " ").dropFirst(2).map(String.init)
       let run = try RunArguments(words) { _ in "at 5 s: kill n1 for 5 s" }
       #expect(run.keyspace.level == column.keyspace.level)
-      #expect(run.keyspace.keepsSiblings == column.keyspace.keepsSiblings)
+      #expect(run.keyspace.conflict == column.keyspace.conflict)
     }
   }
 }

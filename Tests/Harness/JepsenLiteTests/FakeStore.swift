@@ -122,6 +122,7 @@ final class FakeStore: Sendable {
       }
       return set(key, nil, &state)
     case .add(let key, let delta): return add(key, delta, &state)
+    case .insert, .remove: return CallResult(.unsupported)
     case .scan(let prefix): return scan(prefix, &state)
     case .run(let workflow): return run(workflow, &state)
     case .push(let key, let value):

@@ -1,6 +1,7 @@
 import JepsenCluster
 import JepsenHistory
 import JepsenReport
+import KVBase
 import Testing
 
 @testable import JepsenRun
@@ -24,7 +25,9 @@ import Testing
     #expect(checks(register: "a", set: ["a"]).linearizability.overall == .yes)
     #expect(checks(register: "a", set: ["a"], calls: 3).linearizability.overall == .undecided)
     let staleRegister = checks(register: nil, set: ["a"]).linearizability
-    #expect(keyspace.keepsSiblings ? staleRegister.registers == nil : staleRegister.overall == .no)
+    #expect(
+      keyspace.conflict != .lastWriteWins
+        ? staleRegister.registers == nil : staleRegister.overall == .no)
     let staleSet = checks(register: "a", set: [])
     #expect(staleSet.linearizability.overall == .no)
     #expect((Verdict.Status(of: staleSet.verdicts) == .violated) == (keyspace.level == nil))

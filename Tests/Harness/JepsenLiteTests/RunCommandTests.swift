@@ -48,7 +48,8 @@ import Testing
       #expect(try parse("--out x --mode ap --workload \(entry.name)").get().mode == .ap)
     }
     let siblings = try parse("--out x --mode ap --workload set --conflict siblings").get()
-    #expect(siblings.keyspace.keepsSiblings && siblings.command.contains("--conflict siblings"))
+    #expect(
+      siblings.keyspace.conflict == .siblings && siblings.command.contains("--conflict siblings"))
     guard case .failure = parse("--out x --mode ap --conflict siblings") else {
       Issue.record("registers with siblings were accepted")
       return
@@ -64,6 +65,14 @@ import Testing
     }
   }
 
+  @Test(arguments: ["counter", "set"])
+  func aMergeablePolicySelectsItsWorkload(policy: String) throws {
+    let parsed = try parse("--out x --mode ap --conflict \(policy)").get()
+    #expect(parsed.workload == policy && parsed.keyspace.conflict.name == policy)
+    let again = parsed.command.split(separator: " ").dropFirst(2).joined(separator: " ")
+    #expect(try parse(again).get() == parsed)
+  }
+
   @Test func theMinimumRateFollowsFromTheRate() throws {
     #expect(try parse("--out x --rate 500").get().requiredRate == 100)
     #expect(try parse("--out x --rate 0").get().requiredRate == 10)
@@ -75,7 +84,10 @@ import Testing
     "--out x --system etcd", "--out x --system redis", "--out x --timeout 100",
     "--out x --system etcd --bin b --plant p", "--out x --config none", "--out x --mode ca",
     "--out x --level all", "--out x --mode ap --level two",
-    "--out x --system etcd --bin b --mode ap",
+    "--out x --system etcd --bin b --mode ap", "--out x --conflict counter",
+    "--out x --mode ap --conflict counter --workload set", "--out x --first-port 0",
+    "--out x --mode ap --conflict set --via http",
+    "--out x --mode ap --conflict set --level one --sloppy",
   ])
   func invalidArgumentsAreRefused(arguments: String) {
     guard case .failure(let problem) = parse(arguments) else {

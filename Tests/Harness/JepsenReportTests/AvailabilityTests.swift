@@ -25,15 +25,15 @@ import Testing
     record.run.history = history
   }
 
-  private func cells(of keyspace: Int) -> [String] {
-    ComparisonOverview(record, ComparisonAnalysis(record)).availability[1]
-      .map(\.cells[keyspace].markedText)
+  private func cell(of keyspace: Int) -> String {
+    ComparisonOverview(record, ComparisonAnalysis(record)).availability[1].cells[keyspace]
+      .markedText
   }
 
   @Test(arguments: [5, 50, 1000] as [UInt64])
   mutating func equalOutagesLookEqual(delay: UInt64) {
     call(refusedAfter: delay) { time, _ in (12_500..<15_500).contains(time) }
-    #expect(cells(of: 0) == ["70.0 %"])
+    #expect(cell(of: 0) == "70.0 %")
     let chart = ComparisonCharts(record, ComparisonAnalysis(record)).availability(0, side: 1)
     #expect(chart.contains("12 s, % of time: 50.0 failed"))
     #expect(Report.text(record.run).contains("availability 90.0 %"))
@@ -50,7 +50,28 @@ import Testing
   @Test mutating func waitingThroughAnOutageLooksLikeBeingRefused() {
     call(refusedAfter: 3000) { time, _ in time == 12_500 }
     for at in record.keyspaces[0].history.indices { record.keyspaces[0].history[at].outcome = .ok }
-    #expect(cells(of: 0) == ["70.0 %"])
+    #expect(cell(of: 0) == "70.0 %")
+  }
+
+  private var opening: String {
+    Report.text(record).split(whereSeparator: \.isWhitespace).joined(separator: " ")
+  }
+
+  @Test mutating func aSideIsJudgedAgainstTheTimeBeforeTheFault() {
+    call(refusedAfter: 50) { time, _ in time % 1000 >= 400 }
+    #expect(cell(of: 0) == "40.0 %")
+    #expect(opening.contains("Clients at n3 were served in every keyspace."))
+    #expect(opening.contains("The machine was busy: 120 of 1,000 calls before the fault failed"))
+  }
+
+  @Test mutating func aFewBlockedCallsAreAnInterruption() {
+    call(refusedAfter: 2000) { time, _ in time == 10_000 }
+    #expect(opening.contains("served with interruptions in the keyspace \"cp\"."))
+    #expect(
+      opening.contains("at n3 had an availability of 80.0 %, with 1 failed and 0 slow calls."))
+    #expect(!opening.contains("busy"))
+    record.stalledNanoseconds = 2_500_000_000
+    #expect(opening.contains("The machine was busy: it stalled the cluster for 2.5 s."))
   }
 
   @Test mutating func theReleasedFieldsStillCountCalls() {
@@ -64,8 +85,8 @@ import Testing
 
   @Test(
     arguments: [NodeState.Condition.down, .paused],
-    [(19_960, "✗ 0.0 %"), (14_000, "60.0 %")] as [(UInt64, String)])
-  mutating func aDeadNodeHasNoAvailability(
+    [(19_960, "0.0000"), (14_000, "0.6000")] as [(UInt64, String)])
+  mutating func onlyTheJSONHasTheAvailabilityOfADeadNode(
     condition: NodeState.Condition, outage: (end: UInt64, expected: String)
   ) {
     record.run.nodeStates = [
@@ -73,7 +94,10 @@ import Testing
         node: 3, condition: condition, startNanoseconds: 10_040_000_000,
         endNanoseconds: outage.end * 1_000_000)
     ]
-    #expect(cells(of: 1) == [outage.expected, "100.0 %"])
+    #expect(cell(of: 1) == "100.0 %")
+    let field: String =
+      "\"node_availability\":[1.0000,\(outage.expected)],\"client_availability\":[1.0000,1.0000]"
+    #expect(Report.summaryJSON(record).contains(field))
     let run = Report.text(record.run, network: NetworkView(hasLocalClients: true))
     for report in [Report.text(record), Report.html(record), run] {
       #expect(report.contains("While n3 was down, it served nothing"))

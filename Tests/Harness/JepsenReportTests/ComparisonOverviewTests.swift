@@ -27,6 +27,7 @@ import Testing
         availability at n3               ✗ 0.0 %     100.0 %     100.0 %
         updates lost to the fault           none    ✗ 11.1 %        none
         updates lost in client races        none        none        none
+        increments lost                        –           –           –
         stale reads                         none    ✗ 25.0 %        none
         slow calls (> 100 ms)                  0           0           0
         p99 latency                       2.0 ms      2.0 ms      2.0 ms
@@ -53,7 +54,7 @@ import Testing
     record.keyspaces[1].additions.acknowledged = 1_000_000
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
     let cells = overview.rows[2...].map(\.cells[0].text)
-    #expect(cells == Array(repeating: "–", count: 7) + ["timed out"])
+    #expect(cells == Array(repeating: "–", count: 8) + ["timed out"])
     #expect(overview.lost.cells[1].text == "< 0.1 %")
     record.run.faults = []
     record.run.loadEndNanoseconds = 0
@@ -67,8 +68,7 @@ import Testing
       if at % 7 == 0 { record.keyspaces[1].history[at].outcome = .refused("overloaded") }
     }
     for at in 0..<50 { record.keyspaces[1].additions.lost[at].isRace = true }
-    record.keyspaces[1].staleness.versions = Array(0..<100)
-    record.keyspaces[1].survivorStaleness.versions = Array(repeating: 0, count: 99) + [1]
+    record.keyspaces[1].staleness.versions = Array(repeating: 0, count: 99) + [1]
     let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows
     #expect(rows[2...].allSatisfy { !$0.cells[1].isMarked })
     #expect(rows.filter { $0.cells[1].text == "none" }.map(\.name) == ["updates lost to the fault"])
@@ -93,8 +93,19 @@ import Testing
     #expect(Report.summaryJSON(record).contains(fields))
   }
 
+  @Test mutating func lostIncrementsAndRacedReadsAreNamed() {
+    record.keyspaces[1].increments = record.keyspaces[1].additions
+    record.keyspaces[2].increments.acknowledged = 9
+    record.keyspaces[0].racedReads = 7
+    let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows
+    #expect(rows[6].cells.map(\.markedText) == ["–", "✗ 11.1 %", "none"])
+    let page = Report.html(record)
+    #expect(page.contains("In the keyspace &quot;one&quot;, counters lost increments."))
+    #expect(page.contains("was stale. Updates lost in client races were missing from 7 reads."))
+  }
+
   @Test mutating func aSideWithSomeFailedCallsIsNotCalledServed() {
-    for at in record.keyspaces[2].history.indices where at % 5 == 0 {
+    for at in record.keyspaces[2].history.indices where at % 5 == 0 && at >= 300 {
       record.keyspaces[2].history[at].outcome = .refused("overloaded")
     }
     #expect(Report.html(record).contains("served only in part in the keyspace &quot;siblings"))

@@ -37,9 +37,9 @@ import Testing
   @Test mutating func clientsThatReachEveryNodeFormOneSide() {
     #expect(
       Report.text(run).contains(
-        "  During the fault, clients completed 200 of 300 calls, for an availability"))
+        "  During the fault, clients had an availability of 66.7 %, with 100 failed"))
     run.faults = []
-    #expect(Report.text(run).contains("no fault.\n  Clients completed 800 of 900 calls, for an"))
+    #expect(Report.text(run).contains("no fault.\n  Clients had an availability of 88.9 %"))
   }
 
   @Test(arguments: [Verdict.Status.violated, .unknown, .invalid])

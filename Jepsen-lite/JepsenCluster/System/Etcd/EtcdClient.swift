@@ -40,7 +40,7 @@ final class EtcdClient: SystemClient {
         Self.isAt(key, version), "{\"request_delete_range\":\(Self.name(key))}", timeout)
     case .add(let key, let delta): await add(key, delta, timeout)
     case .scan(let prefix): await scan(prefix, timeout)
-    case .run, .push, .pop: CallResult(.unsupported)
+    case .run, .push, .pop, .insert, .remove: CallResult(.unsupported)
     }
   }
 

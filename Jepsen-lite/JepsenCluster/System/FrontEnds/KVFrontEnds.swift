@@ -9,6 +9,11 @@ package enum KVFrontEndProtocol: String, Hashable, Sendable, CaseIterable {
   case http
   case redis
   case etcd
+
+  /// The flags with which a node serves this protocol.
+  func flags(_ address: String) -> [String] {
+    ["--\(rawValue)", address] + (self == .http ? ["--http-api"] : [])
+  }
 }
 
 /// Enables one front end on every node, and creates its clients.
@@ -35,17 +40,17 @@ final class KVFrontEnds: Sendable {
   }
 
   func reservePorts(nodes: Int) throws(SystemProblem) {
-    let held = (0..<nodes).compactMap { _ in HeldPort() }
-    guard held.count == nodes else { throw SystemProblem("no free port was found") }
+    var held: [HeldPort] = []
+    for _ in 0..<nodes { held.append(try HeldPort.next()) }
     ports.withLock { $0 = held }
   }
 
   func flags(of node: Int) -> [String] {
     let address = "127.0.0.1:\(ports.withLock { $0[node - 1].port })"
     return switch kind {
-    case .http: ["--http", address, "--http-api"]
-    case .redis: ["--redis", address, "--redis-keyspace", keyspace.name]
-    case .etcd: ["--etcd", "\(address)=\(keyspace.name)"]
+    case .http: kind.flags(address)
+    case .redis: kind.flags(address) + ["--redis-keyspace", keyspace.name]
+    case .etcd: kind.flags("\(address)=\(keyspace.name)")
     }
   }
 

@@ -47,7 +47,7 @@ final class KVHTTPClient: SystemClient {
     case .add(let key, let delta): await add(key, delta, timeout)
     case .scan(let prefix): await scan(prefix, timeout)
     case .run(let workflow): await run(workflow, timeout)
-    case .push, .pop: CallResult(.unsupported)
+    case .push, .pop, .insert, .remove: CallResult(.unsupported)
     }
   }
 

@@ -33,7 +33,7 @@ final class KVRedisClient: SystemClient {
     case .pop(let key, let seconds):
       command = seconds.map { ["BRPOP", key, "\($0)"] } ?? ["RPOP", key]
     case .replace(let key, let seen, let new): return await replace(key, seen, new, deadline)
-    case .read, .deleteVersion, .scan, .run: return CallResult(.unsupported)
+    case .read, .deleteVersion, .scan, .run, .insert, .remove: return CallResult(.unsupported)
     }
     return Self.result(of: call, await start(command, deadline).result)
   }

@@ -107,5 +107,6 @@ import Testing
     #expect(found.versions == [1, 2] && found.times == [20, 30])
     let survivors = sets.setStaleness(finalFrom: 100, survivorsOnly: true)
     #expect(survivors.versions == [0, 1] && survivors.times == [0, 20])
+    #expect(sets.setStaleness(finalFrom: 100, ignoresRaces: true).versions == [0, 0])
   }
 }

@@ -286,7 +286,7 @@ private struct IdleControl: MemberControl {
   }
 
   @Test func aReservedPortCanBeListenedOnRepeatedly() throws {
-    let held = try #require(HeldPort())
+    let held = try HeldPort.next()
     #expect(held.port < 32_768)
     #expect(!RawSocket.connects(to: held.port))
     for _ in 0..<2 {
@@ -295,7 +295,7 @@ private struct IdleControl: MemberControl {
       server.stop()
     }
     // Another search for a free port does not return it.
-    let other = try #require(HeldPort())
+    let other = try HeldPort.next()
     #expect(other.port != held.port)
   }
 
