@@ -2,25 +2,14 @@
 
 import base64
 import json
-import socket
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing
 from http.client import HTTPConnection
 
-from System.processes import HOST, WAIT_SECONDS, Failure, Nodes, attempt, seconds_until
+from System.processes import HOST, WAIT_SECONDS, Nodes, attempt, seconds_until
 from System.resp import RESPClient
 
 PORTS = 30
 KEY = base64.b64encode(b"k").decode()
-
-
-def free_ports():
-    """Return the first of some free consecutive ports, below those of outgoing connections."""
-    for first in range(26900, 26000, -PORTS):
-        with suppress(OSError), ExitStack() as stack:
-            for port in range(first, first + PORTS):
-                stack.enter_context(socket.socket()).bind((HOST, port))
-            return first
-    raise Failure(f"no {PORTS} consecutive ports are free")
 
 
 def accepts_write(protocol, port):
@@ -35,8 +24,8 @@ def accepts_write(protocol, port):
         return connection.getresponse().status < 300
 
 
-def test_application_ports(programs):
-    first, protocols = free_ports(), ("HTTP", "REDIS", "ETCD")
+def test_application_ports(programs, port):
+    first, protocols = port, ("HTTP", "REDIS", "ETCD")
     command = (programs / "jepsen-lite", "stage", "--first-port", first)
     with Nodes() as nodes:
         out = nodes.folder / "stage"

@@ -48,7 +48,7 @@ import Testing
     #expect(cells(record).allSatisfy { $0.calls.fraction == nil && $0.calls.failed == 0 })
     #expect(RunAnalysis(record.run).effects[0].availability == 0)
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    #expect(overview.availability[1][0].cells[0].text == "0.0 %")
+    #expect(overview.availability[1].cells[0].text == "0.0 %")
     let chart = ComparisonCharts(record, ComparisonAnalysis(record)).availability(0, side: 1)
     #expect(chart.contains("bar slow") && !chart.contains("bar good") && !chart.contains("refused"))
   }
@@ -60,7 +60,7 @@ import Testing
     var waiting = record(from: start, to: 20_100, .ok)
     waiting.keyspaces[0].history.insert(record(from: 10_001, to: 10_003, .ok).run.history[0], at: 0)
     let overview = ComparisonOverview(waiting, ComparisonAnalysis(waiting))
-    #expect(overview.availability[1][0].cells[0].markedText == expected)
+    #expect(overview.availability[1].cells[0].markedText == expected)
   }
 
   @Test(arguments: [9_999, 19_999] as [UInt64])
