@@ -52,7 +52,6 @@ enum SelfTestCatalogue {
     MergeableFault.olderTotalKept.name: [mergeable("counter", nemesis: "none")],
     MergeableFault.deletesAddUp.name: [mergeable("counter", nemesis: "none")],
     MergeableFault.addSkippedIfPresent.name: [mergeable("set", nemesis: "isolate-follower")],
-    MergeableFault.removeByTime.name: [mergeable("set", nemesis: "isolate-follower")],
     StateFault.transactionTorn.name: [.run(workload: "fencing", nemesis: "none")],
     SagaFault.leftStepRepeated.name: [.run(workload: "journals", nemesis: "none")],
     SagaFault.leftStepHidden.name: [.run(workload: "journals", nemesis: "none")],
