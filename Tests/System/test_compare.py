@@ -20,9 +20,9 @@ TENTH = SECOND // 10
 
 
 @pytest.fixture(scope="module")
-def comparison(programs):
+def comparison(programs, port):
     with tempfile.TemporaryDirectory(None, "compare-", CACHE) as folder:
-        flags = ("isolated-node", "--rate", 60, "--out", folder)
+        flags = ("isolated-node", "--rate", 60, "--out", folder, "--first-port", port)
         run(programs / "jepsen-lite", "compare", *flags, seconds=BUILD_SECONDS)
         yield Path(folder)
 
@@ -192,9 +192,9 @@ def test_service(column):
     assert column.cells["slow calls (> 100 ms)"] == f"{slow:,}"
 
 
-def test_hints(programs):
+def test_hints(programs, port):
     with tempfile.TemporaryDirectory(None, "hints-", CACHE) as folder:
-        flags = ("hinted-handoff", "--rate", 60, "--out", folder)
+        flags = ("hinted-handoff", "--rate", 60, "--out", folder, "--first-port", port)
         run(programs / "jepsen-lite", "run", *flags, seconds=BUILD_SECONDS)
         summary, history, text, page = (
             (Path(folder) / name).read_text()
@@ -216,9 +216,19 @@ def test_hints(programs):
     assert "Hints stored and delivered over time" in page
 
 
-def test_held_writes(programs):
+def test_held_writes(programs, port):
     with tempfile.TemporaryDirectory(None, "held-", CACHE) as folder:
-        flags = ("held-writes", "--levels", "one,sloppy", "--rate", 60, "--out", folder)
+        flags = (
+            "held-writes",
+            "--levels",
+            "one,sloppy",
+            "--rate",
+            60,
+            "--out",
+            folder,
+            "--first-port",
+            port,
+        )
         run(programs / "jepsen-lite", "compare", *flags, seconds=BUILD_SECONDS)
         summary, text, page = (
             (Path(folder) / name).read_text()
@@ -321,12 +331,12 @@ def test_counters(column):
             assert {call["key"][:3] for call in writes if call["done"]} == {"set", "cou"}
 
 
-def test_paused_nodes_with_fewer_replicas_than_nodes(programs):
+def test_paused_nodes_with_fewer_replicas_than_nodes(programs, port):
     with tempfile.TemporaryDirectory(None, "paused-", CACHE) as folder:
         schedule, out = Path(folder) / "faults.txt", Path(folder) / "out"
         schedule.write_text("at 2 s: pause n4,n5 for 15 s")
         flags = ("--schedule", schedule, "--nodes", 5, "--replication", 3, "--levels", "one")
-        flags += ("--rate", 40, "--out", out)
+        flags += ("--rate", 40, "--out", out, "--first-port", port)
         run(programs / "jepsen-lite", "compare", *flags, seconds=BUILD_SECONDS)
         summary = json.loads((out / "summary.json").read_text())
         # A client that is restricted to one node at a time would report the others as closed.
