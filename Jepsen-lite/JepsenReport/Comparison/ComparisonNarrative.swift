@@ -60,8 +60,8 @@ struct ComparisonNarrative {
     guard !signs.isEmpty else { return [] }
     return [
       "The machine was busy: \(signs.joined(separator: ", and ")). An idle machine has a higher "
-        + "availability, lower latencies and fewer races. Below, \"served\" means as well as before "
-        + "the fault."
+        + "availability, lower latencies and fewer races. Below, \"served\" means as well as "
+        + "before the fault."
     ]
   }
 
