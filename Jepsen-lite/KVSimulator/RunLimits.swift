@@ -39,6 +39,12 @@ struct RunLimits {
       if options.seed % 3 != 0 { replica.largeWrites.partsInFlight = 1 }
     }
     if profile.reachesMemoryBounds, options.seed % 2 == 1 { tightenMemoryBounds() }
+    if profile.apSettings?.conflict == .counter {
+      let range: ClosedRange<UInt64> = profile.counterRunMilliseconds
+      draws.lower("counterRunMilliseconds", &replica.counterRunMilliseconds, to: range, oneIn: 1)
+    }
+    // With so few recent keys, rounds need scrubs.
+    if profile.delaysLostRecords, options.seed % 2 == 0 { replica.recentKeys = 2 }
     // A replica that refuses data at a lowered limit would make its peers send it again.
     guard options.drawsLimits, profile.workload.largeValueBytes == 0, !profile.isBadDay else {
       return

@@ -142,6 +142,9 @@ extension Simulation {
     // client is pinned to one node instead, so that every node acts as a coordinator.
     let pinsClients =
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
+    let spreadsClients: Bool =
+      profile.holdsWrites || profile.workload.sharesSession || profile.isMergeable
+      || profile.delaysLostRecords
     let token = APSession.Token(keys: world.limits.sessionKeys)
     let clients = (0..<profile.workload.clients).map { index in
       var settings = clientSettings(profile)
@@ -149,7 +152,7 @@ extension Simulation {
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
       // The last client finds a holder only by falling back from the replicas.
-      if profile.holdsWrites || profile.workload.sharesSession, index < profile.nodes {
+      if spreadsClients, index < profile.nodes {
         settings.preferredNode = NodeID(UInt32(index + 1))
       }
       if profile.controlsAccess { settings.token = SimulatedCredentials.token(ofClient: index) }

@@ -327,6 +327,7 @@ package final class Simulation {
     counts.transactions = observer.transactions.counts
     counts.twoPhase = observer.transactions.twoPhase.counts
     counts.holders = observer.holders.counts
+    counts.mergeable = observer.mergeable.counts.merging(world.lateRecords.counts) { $0 + $1 }
     counts.redis = observer.redis.counts
     counts.elections = observer.raft.elections
     counts.entriesChecked = observer.raft.entriesChecked

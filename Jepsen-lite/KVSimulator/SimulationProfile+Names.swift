@@ -13,7 +13,8 @@ extension SimulationProfile {
     "keyspace-replaced", "history", "history-full", "redis", "redis-queue", "redis-clocks",
     "redis-members", "redis-full", "two-phase", "two-phase-members", "two-phase-backup",
     "large-redis", "large-history", "scans", "idle", "workers", "ap-workers", "ap-sloppy",
-    "ap-session", "ap-sloppy-session",
+    "ap-session", "ap-sloppy-session", "ap-counter", "ap-set", "ap-counter-members",
+    "ap-set-members", "ap-counter-lost", "ap-siblings-lost",
     "absences", "discards", "two-phase-redis", "two-phase-upgrade", "two-phase-export",
     "whole-reads", "whole-reads-calm", "whole-reads-restored", "whole-reads-backup",
     "whole-reads-replaced",
@@ -88,7 +89,7 @@ extension SimulationProfile {
     case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
-    default: transactional(name) ?? wholeReads(name) ?? slow(name)
+    default: transactional(name) ?? wholeReads(name) ?? slow(name) ?? mergeable(name)
     }
   }
 
@@ -451,6 +452,12 @@ extension SimulationProfile {
     "forming": "crashes and power loss during cluster bootstrap, then no faults",
     "ap": "an ap keyspace under a mix of all kinds of fault",
     "ap-siblings": "an ap keyspace that keeps concurrent writes as siblings, under all faults",
+    "ap-counter": "counters are incremented and deleted, under all faults",
+    "ap-set": "members are added to sets and removed, under all faults",
+    "ap-counter-members": "counters while nodes join, leave and are replaced",
+    "ap-set-members": "sets while nodes join, leave and are replaced",
+    "ap-counter-lost": "a lost replica's counters arrive late, during its replacement",
+    "ap-siblings-lost": "a lost replica's siblings arrive late, during its replacement",
     "ap-away": "an ap replica has long outages while keys are written and deleted",
     "ap-deleted": "keys are deleted while an ap replica is unreachable and hints are disabled",
     "ap-sagas": "sagas whose last step writes to an ap keyspace, under all faults",

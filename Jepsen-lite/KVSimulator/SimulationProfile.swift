@@ -14,6 +14,10 @@ package struct SimulationProfile: Sendable {
   /// If set, the run makes only this membership change instead of random ones. Requires
   /// `changesMembers`.
   var onlyChange: MoveScenario?
+  /// The maximum number of random membership changes. For tests, which need a quiet period.
+  var memberChangeLimit: UInt64 = .max
+  /// Whether the last records of a lost disk arrive late (see `LateRecords`).
+  var delaysLostRecords: Bool = false
   /// Whether replica moves are aborted, paused and limited during the run (see `MoveInterference`).
   /// Requires `changesMembers`.
   package var interferesWithMoves = false
@@ -54,6 +58,8 @@ package struct SimulationProfile: Sendable {
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.
   package var apSettings: APSettings?
+  /// The range from which each seed draws `ReplicaLimits.counterRunMilliseconds`.
+  var counterRunMilliseconds: ClosedRange<UInt64> = 50...5_000
   package var faults: [(kind: FaultKind, weight: UInt64)] = []
   package var meanGapNanoseconds: UInt64 = 900_000_000
   package var longestFaultNanoseconds: UInt64 = 3_000_000_000

@@ -68,6 +68,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var history: [HistoryFeature: Int] = [:]
   package var redis: [RedisFeature: Int] = [:]
   package var holders: [HolderFeature: Int] = [:]
+  package var mergeable: [MergeableFeature: Int] = [:]
   package var badDay: [BadDayFeature: Int] = [:]
 
   package init() {}
@@ -151,6 +152,7 @@ extension SimulationCounts {
     history.merge(other.history) { $0 + $1 }
     redis.merge(other.redis) { $0 + $1 }
     holders.merge(other.holders) { $0 + $1 }
+    mergeable.merge(other.mergeable) { $0 + $1 }
     badDay.merge(other.badDay) { $0 + $1 }
     boundsReached.formUnion(other.boundsReached)
     network.add(other.network)

@@ -16,6 +16,7 @@ final class World {
   var networkChecks: NetworkChecks = NetworkChecks()
   var stepCrashes = StepCrashes()
   var repeatedRuns = RepeatedRuns()
+  var lateRecords: LateRecords = LateRecords()
 
   init(_ options: SimulationOptions, transports: Transports, muting: LeaderMuting) {
     self.options = options

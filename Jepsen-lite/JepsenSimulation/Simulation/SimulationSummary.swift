@@ -27,6 +27,7 @@ struct SimulationSummary: Sendable {
   private var holdsWrites = false
   private var isBadDay = false
   private var redisFeatures: [RedisFeature] = []
+  private var mergeableFeatures: [MergeableFeature] = []
 
   init() {}
 
@@ -61,6 +62,7 @@ struct SimulationSummary: Sendable {
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
     hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
     redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
+    mergeableFeatures = SimulationProfile.named(report.profile)?.mergeableFeatures ?? []
     holdsWrites = SimulationProfile.named(report.profile)?.holdsWrites ?? false
     isBadDay = SimulationProfile.named(report.profile)?.isBadDay ?? false
     spansPartitions = SimulationProfile.named(report.profile)?.spansPartitions ?? false
@@ -173,6 +175,9 @@ struct SimulationSummary: Sendable {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
     if isBadDay { return BadDayFeature.allCases.map { ($0.rawValue, counts.badDay[$0] ?? 0) } }
     if holdsWrites { return HolderFeature.allCases.map { ($0.rawValue, counts.holders[$0] ?? 0) } }
+    guard mergeableFeatures.isEmpty else {
+      return mergeableFeatures.map { ($0.rawValue, counts.mergeable[$0] ?? 0) }
+    }
     guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
     guard plainReadFeatures.isEmpty else {
       return plainReadFeatures.map { ($0.rawValue, counts.twoPhase[$0] ?? 0) }
@@ -227,7 +232,7 @@ struct SimulationSummary: Sendable {
       let area =
         holdsWrites
         ? "holders" : hasHistory ? "history" : hasTransactions ? "transactions" : "redis"
-      lines.append("\(isBadDay ? "trouble" : area): \(text)")
+      lines.append("\(isBadDay ? "trouble" : mergeableFeatures.isEmpty ? area : "ap"): \(text)")
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

@@ -29,6 +29,7 @@ struct Observer {
   var ap: APChecks
   var apLogs: APLogChecks
   var scrubs: ScrubChecks = ScrubChecks()
+  var mergeable: MergeableChecks = MergeableChecks()
   var holders: HolderChecks
   var access: AccessChecks
   var transactions: TransactionChecks
@@ -97,6 +98,7 @@ struct Observer {
     if states.hasFound {
       for (check, what) in states.removeFindings() { violate(check, what, at: time) }
     }
+    for what in mergeable.removeFindings() { violate(.mergeable, what, at: time) }
     if ap.hasFound {
       for (check, what) in ap.removeFindings() { violate(check, what, at: time) }
     }

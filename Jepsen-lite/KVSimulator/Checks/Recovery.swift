@@ -13,6 +13,9 @@ struct Recovery {
     // A receiver keeps an interrupted snapshot for 60 s by its own clock, and a transfer may be
     // interrupted just as the faults end.
     if profile.changesMembers { return 65_000_000_000 }
+    // A deleted counter is purged by a round that starts after its runs have ended, and at least
+    // 10 s after the previous round. Clock faults can put those ends ahead of the wall clock.
+    if profile.apSettings?.conflict == .counter { return 65_000_000_000 }
     // A comparison waits 10 s for a stalled replica, and a transfer as long for a silent one.
     if profile.damagesReplicas { return 30_000_000_000 }
     // A conflicting saga or an election can take many round trips.

@@ -42,6 +42,7 @@ struct ResponseChecker {
     case .rejected(let failure):
       operation.outcome = .refused(failure.message)
       world.observer.counts.refusals += 1
+      if world.options.profile.isMergeable { world.observer.mergeable.rejected(pending.operation) }
     case .unknown:
       operation.outcome = .unknown
       operation.endNanoseconds = nil
@@ -91,6 +92,10 @@ struct ResponseChecker {
     _ world: World
   ) {
     client.apSession.wrote(receipt, pending.operation.key)
+    var receipt: APReceipt = receipt
+    if world.options.profile.isMergeable {
+      receipt.version = world.observer.mergeable.acknowledged(pending, receipt, now: world.time)
+    }
     checkSupersedes(receipt, pending, world)
     world.observer.holders.acknowledged(receipt, at: pending.operation.level)
     world.observer.ap.acknowledged(
@@ -126,6 +131,7 @@ struct ResponseChecker {
     if world.options.profile.apSettings?.conflict == .siblings, let known = pending.known {
       world.observer.ap.checkRead(found, KeyName(operation.key), known: known)
     }
+    if world.options.profile.isMergeable { world.observer.mergeable.read(found.values, pending) }
     operation.value = found.values.last?.value?.text.map { .text($0) }
     operation.outcome = .ok
   }

@@ -88,6 +88,9 @@ package enum Check: String, Sendable, CaseIterable {
   /// An acknowledged ap write is present, unless it was superseded or has expired. A write at level
   /// `one` may be lost with the disks that held it.
   case acknowledgedWrite = "acknowledged write"
+  /// Counters and sets lose no acknowledged addition, count none twice, and keep none that a
+  /// removal covers. Their replicas fold and purge alike. `MergeableLedger` states the rules.
+  case mergeable = "counters and sets"
   /// An anti-entropy round compares all records only if the key journals cannot replace that.
   case needlessScrub = "needless scrub"
   /// Nothing leaks. A finished operation releases everything that it counted against a limit,

@@ -48,6 +48,9 @@ struct ClientRunner {
     _ client: SimulatedClient, _ lane: Int, time: UInt64
   ) -> PlannedOperation? {
     if workload.script != nil { return workload.nextScripted() }
+    if let policy: ConflictPolicy = apSettings?.conflict, policy.isMergeable {
+      return workload.mergeable.next(in: policy, time: time, random: &client.random)
+    }
     guard apSettings == nil else {
       return workload.nextAPOperation(time: time, random: &client.random)
     }

@@ -1,3 +1,4 @@
+import KVBase
 import KVWire
 
 /// The categories in which client operations are counted. If one kind rarely succeeds in a run, the
@@ -24,6 +25,10 @@ package enum OperationKind: String, Sendable, CaseIterable {
     if profile?.restoresCluster == true { return [] }
     guard profile?.apSettings != nil else {
       return allCases.filter { $0 != .saga || (profile?.workload.sagasOfTwenty ?? 0) > 0 }
+    }
+    if profile?.isMergeable == true {
+      let addition: OperationKind = profile?.apSettings?.conflict == .counter ? .add : .write
+      return [.quorumRead, .staleRead, addition, .delete]
     }
     let sagas: [OperationKind] = profile?.workload.hasSagas ?? false ? [.saga] : []
     return [.quorumRead, .sessionRead, .staleRead, .write, .delete] + sagas

@@ -112,6 +112,7 @@ final class SimulatedClient {
       shown = apSession.fill(&options, operation, &random)
       if lastCall % 61 == 0 { options.session = apSession.forged }
       world.observer.ap.siblings.begins(KeyName(operation.key), shown: shown)
+      if world.options.profile.isMergeable { world.observer.mergeable.started(operation) }
     } else if case .read(let level) = operation.kind {
       options.consistency = level
       if level == .stale {
@@ -141,7 +142,8 @@ final class SimulatedClient {
     world.observer.counts.operations += 1
     world.record(
       10, UInt64(process(lane: lane)), call.rawValue,
-      "c\(index + 1).\(lane) starts call \(call.rawValue): \(operation.kind) \(operation.key)")
+      "c\(index + 1).\(lane) starts call \(call.rawValue): \(operation.kind) "
+        + operation.key.replacing("\0", with: "/"))
     core.call(
       call, operation.call, options: options, now: now(world.time), into: &outputs)
   }

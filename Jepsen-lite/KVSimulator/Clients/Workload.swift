@@ -109,6 +109,8 @@ package struct Workload: Sendable {
   var repeatsSagaIDs: Bool = false
   /// If present, it supplies most of the saga operations.
   var journals: SagaJournals?
+  /// It supplies all operations if the keyspace has counters or sets.
+  var mergeable: MergeableWorkload = MergeableWorkload()
   /// Whether further clients use transactions, expiry, watches and locks (`TransactionRunner`).
   package var hasTransactions = false
   /// Whether half of the linearizable reads of cp registers are scans.
@@ -362,7 +364,8 @@ package struct Workload: Sendable {
 
   /// Returns every ap key that the workload can have used up to `time`, except saga keys.
   func apKeys(until time: UInt64) -> [String] {
-    (0..<Self.coldRegisters).map { Self.apKey($0, epoch: nil) }
+    guard mergeable.keys.isEmpty else { return mergeable.keys }
+    return (0..<Self.coldRegisters).map { Self.apKey($0, epoch: nil) }
       + (0...(time / epochLength)).flatMap { epoch in
         (0..<UInt64(registers)).map { Self.apKey($0, epoch: epoch) }
       }

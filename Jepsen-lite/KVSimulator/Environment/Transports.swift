@@ -130,6 +130,12 @@ struct Transports {
     return isOpener ? network.connections[id].acceptor : network.connections[id].opener
   }
 
+  /// Returns the acceptor of a connection that the node has dialed, and the acceptor's ID for it.
+  func acceptor(of connection: ConnectionID, at node: Int) -> (node: Int, id: ConnectionID)? {
+    guard case (let id, true)? = find(connection, of: node) else { return nil }
+    return (network.connections[id].acceptor, ConnectionID(UInt64(id)))
+  }
+
   private func find(
     _ connection: ConnectionID, of node: Int
   ) -> (network: Int, isOpener: Bool)? {

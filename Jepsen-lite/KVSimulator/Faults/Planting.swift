@@ -294,6 +294,17 @@ package enum Planting {
       [APEngineFault.floorNotSeen, APEngineFault.pieceMergedAsWhole],
       "ap-siblings", [.acknowledgedWrite, .stableTime]
     ),
+    (
+      [
+        MergeableFault.runSurvivesRestart, MergeableFault.totalFromReadOnly,
+        MergeableFault.runNeverEnds, MergeableFault.olderTotalKept, MergeableFault.foldBeforeEnd,
+        MergeableFault.runsNeverFolded, MergeableFault.foldIgnoresDelete,
+        MergeableFault.deletesAddUp, MergeableFault.deleteKeepsEndedRuns,
+        MergeableFault.deleteDropsOpenRuns, MergeableFault.deleteBelowRead,
+        MergeableFault.deletePurgedEarly, MergeableFault.laterDeleteReplaces,
+      ], "ap-counter", [.mergeable]
+    ),
+    ([MergeableFault.addSkippedIfPresent, MergeableFault.removeByTime], "ap-set", [.mergeable]),
     ([APEngineFault.writeWithoutClocks], "ap", [.realTime, .linearizability]),
     ([APEngineFault.readWithoutWriteBack], "ap", [.linearizability]),
     ([APEngineFault.readIgnoresMismatch], "ap", [.readContent, .linearizability]),

@@ -18,6 +18,8 @@ struct MemberOperator {
     /// replica.
     case joining
     case leaving
+    /// The node's records are being withheld, and it is about to lose its disk (`LateRecords`).
+    case failing
     /// The node's disk is gone, and the node is being removed without it.
     case lost
     case outside
@@ -93,6 +95,9 @@ struct MemberOperator {
 
   mutating func act(_ world: World) {
     world.schedule(.memberOperatorStep, at: world.time + Self.pause)
+    for (node, input) in world.lateRecords.takeDue(now: world.time) {
+      nodes[node].receive(.core(input))
+    }
     removed.stopIfDue(world)
     guard !removed.isRunning, let map = nodes.newestMap, map.isBootstrapped, map.epoch >= seen
     else { return }
@@ -189,7 +194,9 @@ struct MemberOperator {
       states[next] = .joining
       return
     }
-    guard world.time < world.loadEnds, random.chance(1, in: 4) else { return }
+    guard world.time < world.loadEnds, random.chance(1, in: 4),
+      world.observer.counts.memberChanges < world.options.profile.memberChangeLimit
+    else { return }
     let chosen = members[Int(random.below(UInt64(members.count)))]
     if members.count > 3, random.chance(1, in: 2) {
       world.observer.counts.memberChanges += 1
@@ -198,9 +205,16 @@ struct MemberOperator {
       map.member(nodes[chosen].id)?.directoryID == nodes[chosen].configuration.directoryID
     {
       world.observer.counts.memberChanges += 1
-      replace(chosen, world)
-      if members.count > 3, random.chance(1, in: 2) { states[chosen] = .lost }
+      guard world.options.profile.delaysLostRecords else { return lose(chosen, world) }
+      world.lateRecords.withhold(from: chosen, now: world.time)
+      states[chosen] = .failing
     }
+  }
+
+  /// The node rejoins with an empty disk, or is removed if enough members remain.
+  private mutating func lose(_ at: Int, _ world: World) {
+    replace(at, world)
+    if states.count(where: { $0 == .member }) >= 3, random.chance(1, in: 2) { states[at] = .lost }
   }
 
   private mutating func advance(_ at: Int, _ map: ClusterMap, _ world: World) {
@@ -208,6 +222,11 @@ struct MemberOperator {
     let member = map.member(node.id)
     switch states[at] {
     case .member, .outside: return
+    case .failing:
+      guard world.lateRecords.endIfDue(epoch: map.epoch, now: world.time, &random) else { return }
+      // After a power loss, the peers keep their side of the connections open.
+      node.stop(losesPower: true)
+      lose(at, world)
     case .leaving:
       guard let member else {
         if !node.hasLeft { node.process.holdDown() }

@@ -176,6 +176,12 @@ final class SimulatedIO: NodeIO {
 
   func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
     let frame = Frame(type: .peer, stream: 0, payload: Bytes(Array(writer.bytes[range])))
+    if world.options.profile.delaysLostRecords,
+      let (peer, id) = world.transports.acceptor(of: connection, at: node.index),
+      world.lateRecords.withholds(frame, from: node.index, to: peer, on: id, now: world.time)
+    {
+      return false
+    }
     guard world.options.profile.repeatsRuns, world.time < world.loadEnds else {
       send(frame, connection)
       return false

@@ -4,7 +4,6 @@ import KVLeaderless
 import KVLog
 internal import KVNodeContract
 import KVNodeCore
-import KVPlacement
 import KVState
 
 /// Checks of a node's ap replicas.
@@ -36,6 +35,11 @@ extension SimulatedNode {
     if world.options.profile.changesMembers, let map = process.map {
       world.observer.jointQuorums.recordMap(map, node: index, at: world.time)
     }
+    if world.options.profile.isMergeable || world.options.profile.delaysLostRecords {
+      for case .note(.error, let text) in carried.events where text.contains("data loss") {
+        world.violate(.mergeable, "\(id) raised a false alarm: \(text)")
+      }
+    }
     guard !carried.persists.isEmpty else {
       return world.observer.apLogs.observeClock(wallMilliseconds: now.wallMilliseconds)
     }
@@ -59,6 +63,15 @@ extension SimulatedNode {
     for batch in written where world.options.profile.holdsWrites {
       let replicas = world.observer.ap
       world.observer.holders.written(batch, by: index, process.map, replicas)
+    }
+    for batch in written where world.options.profile.isMergeable && batch.partition != .holder {
+      let stable: HybridTime = world.observer.ap.highestStable(of: batch.partition)
+      world.observer.mergeable.written(
+        batch.entries, by: index, highestStable: stable, now: world.time)
+    }
+    for batch in written where world.options.profile.delaysLostRecords {
+      guard let problem = world.lateRecords.problem(with: batch, by: index) else { continue }
+      world.violate(.admission, problem)
     }
     world.observer.apLogs.written(
       written, wallMilliseconds: now.wallMilliseconds, by: index)
@@ -136,10 +149,27 @@ extension SimulatedNode {
       guard status.sequence >= (process.pendingClears[status.partition] ?? 0) else { continue }
       process.pendingClears[status.partition] = nil
       guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
-      world.observer.ap.compare(
-        try records(of: status.partition), status.partition, stable: status.stable, "\(id)")
+      let records: [KeyedRecord] = try records(of: status.partition)
+      world.observer.ap.compare(records, status.partition, stable: status.stable, "\(id)")
+      checkMergeable(records, status, isFinal: false)
     }
     world.collectFindings()
+  }
+
+  /// Checks each counter or member of a set in a replica's `records`, including the absent ones.
+  private func checkMergeable(_ records: [KeyedRecord], _ status: APStatus, isFinal: Bool) {
+    let profile: SimulationProfile = world.options.profile
+    guard let policy: ConflictPolicy = profile.apSettings?.conflict, policy.isMergeable else {
+      return
+    }
+    for name in world.observer.ap.names
+    where name.partition(of: profile.partitions) == status.partition {
+      let record: APRecord = records.first { $0.name == name }?.record ?? APRecord(policy)
+      let updates: [ObservedUpdate] = world.observer.ap.updates[name] ?? []
+      world.observer.mergeable.check(
+        record, of: name, on: id, stable: status.stable, updates: updates)
+      if isFinal { world.observer.mergeable.checkPurged(record, of: name, on: id) }
+    }
   }
 
   /// Checks that the replica purges no value that has not expired yet by the true time.
@@ -161,7 +191,7 @@ extension SimulatedNode {
   }
 
   /// Returns all records of the clients' keyspace in the node's replica of `partition`.
-  private func records(of partition: PartitionID) throws(StorageError) -> [KeyedRecord] {
+  func records(of partition: PartitionID) throws(StorageError) -> [KeyedRecord] {
     var range = RecordRange(.default, from: Bytes(), to: nil, limit: Limits.pageRecords)
     var records: [KeyedRecord] = []
     // A run may lower the size of a page to a single record.
@@ -191,9 +221,13 @@ extension SimulatedNode {
           }
           continue
         }
+        let records: [KeyedRecord] = try records(of: partition)
         world.observer.ap.checkEnd(
-          try records(of: partition),
-          holds: { Ring.partition(of: $0.key, partitions: partitions) == partition }, "\(id)")
+          records, holds: { $0.partition(of: partitions) == partition }, "\(id)")
+        for status in world.observer.ap.lastStatuses(of: index) where status.partition == partition
+        {
+          checkMergeable(records, status, isFinal: true)
+        }
       } catch {
         world.violate(.acknowledgedWrite, "cannot read the state of \(id): \(error)")
       }

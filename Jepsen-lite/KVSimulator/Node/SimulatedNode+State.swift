@@ -165,6 +165,7 @@ extension SimulatedNode {
           world.observer.votes.sent(message)
         case .partition(let message):
           world.observer.apLogs.sends(message, from: index)
+          world.lateRecords.sends(message, from: index)
           if let problem = world.observer.scrubs.problem(with: message, world.limits.replica) {
             world.violate(.needlessScrub, problem)
           }

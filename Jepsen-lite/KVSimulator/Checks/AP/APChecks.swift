@@ -110,7 +110,7 @@ struct APChecks {
       // A version stays ahead after a clock was corrected, but an expiry follows the clock.
       let expiry = keyed.record.live.first { $0.version == version }?.expiry ?? .zero
       let clock = (expiry == .zero ? version.time : min(version.time, expiry)).milliseconds
-      let partition = Ring.partition(of: keyed.name.key, partitions: partitions)
+      let partition = keyed.name.partition(of: partitions)
       leads[partition, default: []].append((version.time, clock - min(clock, trueMilliseconds)))
       var update = ObservedUpdate(version: version, record: keyed.record)
       if let at = early.firstIndex(where: { $0.key == keyed.name && $0.version == version }) {
@@ -144,14 +144,14 @@ struct APChecks {
   private mutating func forget(_ partition: PartitionID, of node: Int) {
     statuses[node][Int(partition.rawValue)] = nil
     latest[node] = latest[node].filter { key, _ in
-      Ring.partition(of: key.key, partitions: partitions) != partition
+      key.partition(of: partitions) != partition
     }
   }
 
   /// Discards the state tracked for a node whose disk is replaced.
   mutating func forget(_ node: Int, isLost: Bool) {
     for name in names {
-      let stable = highestStable(of: Ring.partition(of: name.key, partitions: partitions))
+      let stable = highestStable(of: name.partition(of: partitions))
       for (at, update) in (updates[name] ?? []).enumerated()
       where update.holders.contains(node) && !update.departed.contains(node) {
         updates[name]?[at].departed.insert(node)
@@ -174,7 +174,7 @@ struct APChecks {
     return update?.hasLostHolder == true || update?.isLostBeforeDelivery == true
   }
 
-  private func highestStable(of partition: PartitionID) -> HybridTime {
+  func highestStable(of partition: PartitionID) -> HybridTime {
     statuses.compactMap { $0[Int(partition.rawValue)]?.stable }.max() ?? .zero
   }
 
@@ -216,7 +216,9 @@ struct APChecks {
     _ partition: PartitionID, through stable: HybridTime, _ name: String
   ) {
     guard !changesMembers else { return }
-    for key in names where Ring.partition(of: key.key, partitions: partitions) == partition {
+    for key in names where key.partition(of: partitions) == partition {
+      // A counter's latest timestamp can be the end of a folded run, which no write has.
+      guard updates[key]?.first?.record.policy != .counter else { continue }
       let merged = latest.map { $0[key] ?? .zero }
       guard merged.allSatisfy({ $0 <= stable }), Set(merged).count > 1 else { continue }
       let what =
@@ -371,7 +373,7 @@ struct APChecks {
 
   /// Returns the timestamp of the latest write that any replica of the partition has applied.
   private func latestApplied(_ partition: Int) -> HybridTime {
-    names.filter { Int(Ring.partition(of: $0.key, partitions: partitions).rawValue) == partition }
+    names.filter { Int($0.partition(of: partitions).rawValue) == partition }
       .flatMap { updates[$0] ?? [] }.filter { !$0.holders.isEmpty }.map(\.version.time).max()
       ?? .zero
   }
@@ -389,7 +391,7 @@ struct APChecks {
     for key in names where holds(key) {
       let record = records.first { $0.name == key }?.record
       let live = record?.live.map(\.version) ?? []
-      let purge = purges[Int(Ring.partition(of: key.key, partitions: partitions).rawValue)]
+      let purge = purges[Int(key.partition(of: partitions).rawValue)]
       if updates[key]?.first?.record.policy == .siblings {
         var known = siblings.known(of: key)
         for lost in updates[key] ?? [] where lost.mayBeLost {
@@ -408,6 +410,7 @@ struct APChecks {
           + "superseded it, and \(name) holds only versions \(live)"
         findings.append((.acknowledgedWrite, what))
       }
+      guard record?.policy != .counter else { continue }
       for value in record?.live ?? []
       where !(updates[key] ?? []).contains(where: { $0.record.live == [value] }) {
         let what = "\(name) holds version \(value.version) of key \(key.key), which no client wrote"
@@ -420,4 +423,9 @@ struct APChecks {
 extension KeyName {
   /// Creates the name of a key in the clients' keyspace.
   init(_ key: String) { self.init(.default, Bytes(key)) }
+
+  /// Only the rows of sets have a zero byte, and they belong to the partition of their set.
+  func partition(of partitions: Int) -> PartitionID {
+    Ring.partition(of: SetRow.parts(of: key)?.set ?? key, partitions: partitions)
+  }
 }

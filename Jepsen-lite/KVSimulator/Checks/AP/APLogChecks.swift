@@ -344,11 +344,33 @@ struct WrittenAPEntries {
   var entries: [APEntry]
 }
 
+extension APEntry {
+  /// The records of an update or a merge.
+  var records: [KeyedRecord] {
+    switch self {
+    case .update(let keyed, _, _): [keyed]
+    case .merge(let records, _): records
+    default: []
+    }
+  }
+}
+
 extension APRecord {
+  /// The versions of the values, or of the last increment in each run of a counter.
+  var additions: [Version] {
+    guard policy == .counter else { return live.map(\.version) }
+    return counter.runs.map { Version(time: $0.added.through, replica: $0.replica) }
+  }
+
   /// The version of the write that created this record. Meaningful for a record that describes a
   /// single write, as the record of an update does.
   var assignedVersion: Version? {
-    if let last = live.last { return last.version }
+    if policy == .counter, counter.deletedAt > .zero {
+      // A counter's delete does not name its coordinator. A hash of its contents takes that place.
+      let hash: UInt64 = XXH3.hash(live[0].value ?? Bytes())
+      return Version(time: counter.deletedAt, replica: ReplicaID(rawValue: hash << 32))
+    }
+    if let last = additions.last { return last }
     // In a keyspace with siblings, a deletion has no live value. The deletion's own version is the
     // newest one among the versions that the record lists as seen.
     return seen.rows.compactMap { row in

@@ -1,3 +1,4 @@
+import KVAPEngine
 import KVBase
 import KVNodeCore
 import KVState
@@ -27,6 +28,21 @@ import Testing
       return
     }
     Issue.record("\(name) was not caught; other checks that failed: \(unexpected)")
+  }
+
+  /// A counter's bases are equal only because of the write fence and the epochs.
+  @Test(arguments: [
+    (APEngineFault.fenceIgnored, "ap-counter", Check.stableTime),
+    (.epochIgnored, "ap-counter-lost", .admission), (.epochIgnored, "ap-siblings-lost", .admission),
+  ])
+  func aLateRecordIsCaught(fault: APEngineFault, name: String, check: Check) throws {
+    let profile: SimulationProfile = try #require(SimulationProfile.named(name))
+    let isCaught: Bool = try (1...100).contains { seed in
+      var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
+      options.plant = fault.name
+      return try Simulation(options).run().violations.first?.check == check
+    }
+    #expect(isCaught)
   }
 
   /// The simulator's own checks notice the lost effects first, so the run must continue past them.
