@@ -35,7 +35,7 @@ struct LateRecords {
   /// The time for which records are withheld, unless a round starts to wait for one, and the time
   /// over which they arrive after the loss.
   private static let longestWait: UInt64 = 3_000_000_000
-  private static let longestDelay: UInt64 = 2_500_000_000
+  private static let longestDelay: UInt64 = 4_000_000_000
 
   private var victim: (node: Int, lostAt: UInt64)?
   private var delayed: [Delayed] = []

@@ -368,7 +368,7 @@ extension APRecord {
     if policy == .counter, counter.deletedAt > .zero {
       // A counter's delete does not name its coordinator. A hash of its contents takes that place.
       let hash: UInt64 = XXH3.hash(live[0].value ?? Bytes())
-      return Version(time: counter.deletedAt, replica: ReplicaID(rawValue: hash << 32))
+      return Version(time: counter.deletedAt, replica: ReplicaID(rawValue: (hash >> 36) << 32))
     }
     if let last = additions.last { return last }
     // In a keyspace with siblings, a deletion has no live value. The deletion's own version is the
