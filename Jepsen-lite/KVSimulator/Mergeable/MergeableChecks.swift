@@ -113,7 +113,7 @@ struct MergeableChecks {
     let first: APRecord = committed[name]?[stable] ?? record
     committed[name, default: [:]][stable] = first
     if !Self.agree(first, record, through: stable) {
-      problem = problem ?? "\(Self.text(record)) differs from another replica's \(Self.text(first))"
+      problem = problem ?? "\(Self.text(record)) differs from \(Self.text(first))"
     }
     if isCounter, record.counter.runs.contains(where: { $0.end <= stable }) {
       problem = problem ?? "\(Self.text(record)) has a run that should have been folded"
@@ -139,6 +139,9 @@ struct MergeableChecks {
   }
 
   private static func text(_ record: APRecord) -> String {
-    record.policy == .counter ? "\(record.counter)" : "\(record)"
+    guard record.policy == .counter else { return "the record with \(record.live.map(\.version))" }
+    let counter: MergeableCounter = record.counter
+    return "the record with the value \(counter.value), a base of \(counter.base.sum) through "
+      + "\(counter.base.through), and runs that end at \(counter.runs.map(\.end))"
   }
 }

@@ -17,6 +17,8 @@ struct MergeableWorkload: Sendable {
   private(set) var keys: [String] = []
   /// The counters in use, from the busiest to the quietest.
   private var counters: [(number: Int, increments: Int)] = (0..<4).map { ($0, 0) }
+  /// A counter that has had its last increment, and is deleted so that it must be purged.
+  private var retired: String?
 
   mutating func next(in policy: ConflictPolicy, time: UInt64, random: inout SeededRandom)
     -> PlannedOperation
@@ -31,7 +33,7 @@ struct MergeableWorkload: Sendable {
     let reserved: Int = quietUntil.map { time < $0 ? 1 : 0 } ?? 0
     let isFull: Bool = counters[slot].increments + reserved == Self.incrementsPerCounter
     guard isFull || random.chance(1, in: 3) else {
-      if case .add = operation.kind { countIncrement(slot) }
+      if case .add = operation.kind { countIncrement(slot, of: operation.key) }
       operation.level = level
       return operation
     }
@@ -52,9 +54,10 @@ struct MergeableWorkload: Sendable {
     return PlannedOperation(kind: .add(random.chance(1, in: 2) ? amount : -amount), key: key)
   }
 
-  private mutating func countIncrement(_ slot: Int) {
+  private mutating func countIncrement(_ slot: Int, of key: String) {
     counters[slot].increments += 1
     guard counters[slot].increments == Self.incrementsPerCounter, quietUntil == nil else { return }
+    if counters[slot].number % 3 == 1 { retired = key }
     counters[slot] = ((counters.map(\.number).max() ?? 0) + 1, 0)
   }
 

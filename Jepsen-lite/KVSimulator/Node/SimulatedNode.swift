@@ -93,7 +93,7 @@ final class SimulatedNode {
   /// a power loss, the log may also lose unsynced writes.
   func stop(losesPower: Bool) {
     guard isRunning else { return }
-    if copies.restored == nil { saveRecordsBeforeStop() }
+    if copies.restored == nil { FaultPlanting.with(plant, saveRecordsBeforeStop) }
     learnedClusterID = nil
     let unflushed = state.machines.store.unflushedBatches
     let kept = Int(random.below(UInt64(unflushed + 1)))
