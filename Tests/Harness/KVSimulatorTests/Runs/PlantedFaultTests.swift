@@ -37,7 +37,7 @@ import Testing
   ])
   func aLateRecordIsCaught(fault: APEngineFault, name: String, check: Check) throws {
     let profile: SimulationProfile = try #require(SimulationProfile.named(name))
-    let isCaught: Bool = try (1...100).contains { seed in
+    let isCaught: Bool = try (1...UInt64(100)).contains { seed in
       var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
       options.plant = fault.name
       return try Simulation(options).run().violations.first?.check == check
