@@ -295,3 +295,9 @@ def test_prefix_grants_on_sets(programs, port):
             code, _, errors = ann.attempt(*words, *carts)
             assert code == 7 and "x00" not in errors, errors
         assert admin.run("scan", *carts) == "an\tn/x\n"
+        # A write would tell whether the member is present.
+        bob = admin.using(user=cluster.add_user("bob"))
+        for keyspace in ("carts", "default"):
+            admin.run("grant", "bob", "write", keyspace)
+        cluster.wait_until(lambda: bob.run("put", "granted", "1"))
+        refused(bob, 7, "", "set", "add", "an", "n/x", *carts)

@@ -160,7 +160,11 @@ extension Guarantees {
         expected = added.filter { $0.value.map(elements.contains) ?? false }
       }
       if ignoresRaces {
-        expected.removeAll { one in added.contains { $0.value != one.value && gap($0, one) == 0 } }
+        let seen = Set(key.reads.flatMap { history[$0].value?.elements ?? [] })
+        let rivals: [HistoryOperation] =
+          added.filter { $0.outcome == .ok }
+          + survivingAdditions(of: key, in: seen).filter { $0.outcome == .unknown }
+        expected.removeAll { one in rivals.contains { $0.value != one.value && gap($0, one) == 0 } }
       }
       for read in key.reads where history[read].startNanoseconds < finalFrom {
         let start = history[read].startNanoseconds

@@ -18,8 +18,8 @@ package enum RunCommand: HarnessCommand {
 
   static let firstPortFlag = Flag(
     "first-port", value: "PORT",
-    "use consecutive ports from this one for the nodes and then the proxies (default: any free "
-      + "ports)")
+    "use consecutive ports from this one for the nodes, their other ports and the proxies "
+      + "(default: any free ports)")
 
   /// Returns the value of `replicationFlag`.
   static func replication(in settings: Settings, nodes: Int) throws(UsageError) -> Int? {

@@ -18,7 +18,7 @@ struct SetDatabase: Sendable {
     case "sadd", "srem":
       let isAddition: Bool = command.spec.name == "sadd"
       let rows: Set<Bytes> = Set(try self.rows(arguments))
-      try database.require([.read, .write], for: [SetRow.prefix(of: arguments[1])])
+      try database.require([.read, .write], for: [arguments[1]])
       let found: Int = try await database.countFound(Array(rows)) { (row) throws(StoreError) in
         try await database.merge(isAddition ? .put(value: Bytes()) : .delete(), into: row) == 1
       }
@@ -87,7 +87,7 @@ struct SetDatabase: Sendable {
     try StoreError.checkMergeable(count: sets.count, of: "keys")
     for set in sets { try check(set) }
     let prefixes: Set<Bytes> = Set(sets.map(SetRow.prefix(of:)))
-    try database.require([.read, .write], for: Array(prefixes))
+    try database.require([.read, .write], for: sets)
     var deleted: Int = 0
     // Each deletion has many writes in flight, so the sets take turns.
     for prefix in prefixes {

@@ -171,7 +171,7 @@ package struct AccessGate: Sendable {
       guard policy.enforcement == .on, case .read = request.body, now.wallMilliseconds < nextExpiry,
         let at = clients.index(forKey: caller.connection)
       else { return true }
-      return !clients.values[at].permitsWithoutLimit(request)
+      return !clients.values[at].permitsWithoutLimit(request, sets: policy.sets)
     }
     return Self.mustCheck(request.body, hasSeenCredentials: hasSeenCredentials)
   }
@@ -204,7 +204,8 @@ package struct AccessGate: Sendable {
       let anonymous = ClientAccess(nil, remote: "", policy, now: now)
       return refusal(of: request, from: caller, by: anonymous, now: now, &outputs)
     }
-    if policy.enforcement != .on || !clients.values[at].permitsWithoutLimit(request),
+    if policy.enforcement != .on
+      || !clients.values[at].permitsWithoutLimit(request, sets: policy.sets),
       let failure = refusal(of: request, from: caller, by: clients.values[at], now: now, &outputs)
     {
       return failure
@@ -271,7 +272,7 @@ package struct AccessGate: Sendable {
     {
       return failure
     }
-    guard !permissions.permits(request) else { return nil }
+    guard !permissions.permits(request, sets: policy.sets) else { return nil }
     // No grant names a keyspace that the map lacks. A denial would hide that the client's map or
     // this node's is outdated, and the client would keep using the ID.
     if let id = request.keyspace, id >= .default, !id.isInternal, map.keyspace(id) == nil {

@@ -46,7 +46,11 @@ package struct AccessPolicy: Sendable {
   package let enforcement: Enforcement
   let table: AccessTable
   /// The keyspaces of the same cluster map as `table`, whose grants have their IDs.
-  package internal(set) var keyspaces: [KeyspaceDescriptor] = []
+  package internal(set) var keyspaces: [KeyspaceDescriptor] = [] {
+    didSet { sets = keyspaces.filter { $0.apSettings.conflict == .set }.map(\.id) }
+  }
+  /// The keyspaces with the conflict policy `set`.
+  private(set) var sets: [KeyspaceID] = []
   /// The version of that map.
   package internal(set) var version: ClusterVersion = .first
   /// Positions in `table.users`.

@@ -41,9 +41,9 @@ struct ClientAccess: Sendable {
 
   /// Whether the client's grants permit the request, and no rate limit applies. It is `mutating`
   /// only so that the caller does not copy the client first.
-  mutating func permitsWithoutLimit(_ request: Request) -> Bool {
+  mutating func permitsWithoutLimit(_ request: Request, sets: [KeyspaceID]) -> Bool {
     guard !hasRateLimit else { return false }
-    return permissions?.permits(request) == true
+    return permissions?.permits(request, sets: sets) == true
   }
 
   mutating func evaluate(_ policy: AccessPolicy, now: Now) {

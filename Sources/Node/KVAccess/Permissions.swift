@@ -27,8 +27,16 @@ struct Permissions: Hashable, Sendable {
   }
 
   /// A read of saga records must also pass `permits(sagaRecords:)` when its result is known.
-  func permits(_ request: Request) -> Bool {
-    switch request.body {
+  ///
+  /// - Parameter sets: The set keyspaces, in which each write reports whether it found the member.
+  func permits(_ request: Request, sets: [KeyspaceID] = []) -> Bool {
+    if !sets.isEmpty, case .mutate(let command, _) = request.body,
+      case .mutate(let keyspace, let key, _) = command.body, sets.contains(keyspace),
+      !has(.read, keyspace, key)
+    {
+      return false
+    }
+    return switch request.body {
     case .read(let command): permits(command)
     case .mutate(let command, _): permits(command.body)
     case .watch(let watch): has(.read, watch.keyspace, watch.range)

@@ -106,17 +106,20 @@ package struct ImportFailures: Sendable {
 
   /// Returns the part of the import summary that covers failures. `path` is the file with the
   /// failed lines, and `command` is the command line that imports that file. `isSaveRequested`
-  /// is whether the lines should have been saved.
-  package func summary(path: String?, command: String, isSaveRequested: Bool = false) -> String {
+  /// is whether the lines should have been saved, and `isRepeatable` whether a repetition is safe.
+  package func summary(
+    path: String?, command: String, isSaveRequested: Bool = false, isRepeatable: Bool = true
+  ) -> String {
+    let again: String = isRepeatable ? ", so import the whole input again" : ""
     guard count > 0 else { return "" }
     let failed = ", \(Measure.grouped(count)) failed"
     guard retryCount > 0 else { return failed }
     guard !isOverLimit else {
-      return failed + "; too many to save them all, so import the whole input again"
+      return failed + "; too many to save them all" + again
     }
     guard let path else {
       guard isSaveRequested else { return failed + "; use --failures FILE to save failed lines" }
-      return failed + "; the failed lines were not saved, so import the whole input again"
+      return failed + "; the failed lines were not saved" + again
     }
     switch permanentCount {
     case 0: return failed + "; retry the failed lines with '\(command)'"

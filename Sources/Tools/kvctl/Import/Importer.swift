@@ -218,7 +218,9 @@ struct Importer {
     if tally.existing > 0 {
       text += ", \(Measure.grouped(tally.existing)) left out because the key exists"
     }
-    text += failures.summary(path: path, command: command, isSaveRequested: retryFile.isRequested)
+    text += failures.summary(
+      path: path, command: command, isSaveRequested: retryFile.isRequested,
+      isRepeatable: conflict != .counter)
     if tally.unknownIncrements > 0 {
       text +=
         "\nthe outcome of \(Measure.counted(tally.unknownIncrements, "increment")) is unknown. Such"
@@ -226,7 +228,7 @@ struct Importer {
         + " listed above with the input"
     }
     if conflict == .counter, !isComplete, tally.imported + tally.unknownIncrements > 0 {
-      text += "\nto import the whole input again, start with an empty keyspace"
+      text += "\nimporting the whole input into this keyspace again would add those records twice"
     }
     if tally.held > 0 {
       text += "\n" + Context.heldNote("the nodes hold \(Measure.records(tally.held))")

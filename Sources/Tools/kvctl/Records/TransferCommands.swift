@@ -165,7 +165,7 @@ enum TransferCommands {
             + " into a new keyspace, or use --add to add the values")
       }
     }
-    noteInterruption("repeat it only in an empty keyspace, or it adds twice")
+    noteInterruption("repeating it in this keyspace would add those records twice")
   }
 
   /// Endpoints of two clusters and invalid credentials end the import. Any other failure returns

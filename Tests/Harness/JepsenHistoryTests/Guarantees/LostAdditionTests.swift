@@ -109,4 +109,14 @@ import Testing
     #expect(survivors.versions == [0, 1] && survivors.times == [0, 20])
     #expect(sets.setStaleness(finalFrom: 100, ignoresRaces: true).versions == [0, 0])
   }
+
+  @Test func anUnknownAdditionRacesOnlyUntilItIsRead() {
+    var unknown = add("u", 0, 5)
+    unknown.outcome = .unknown
+    unknown.endNanoseconds = nil
+    for seen in [["u"], []] {
+      let sets = Guarantees([unknown, read(seen, 10), add("a", 40, 50), read(seen, 60)])
+      #expect(sets.setStaleness(finalFrom: 100, ignoresRaces: true).versions == [0, 1])
+    }
+  }
 }
