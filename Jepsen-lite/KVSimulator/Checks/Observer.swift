@@ -29,7 +29,7 @@ struct Observer {
   var ap: APChecks
   var apLogs: APLogChecks
   var scrubs: ScrubChecks = ScrubChecks()
-  var mergeable: MergeableChecks = MergeableChecks()
+  var mergeable: MergeableChecks
   var holders: HolderChecks
   var access: AccessChecks
   var transactions: TransactionChecks
@@ -46,6 +46,7 @@ struct Observer {
       changesMembers: options.profile.changesMembers)
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
+    mergeable = MergeableChecks(changesMembers: options.profile.changesMembers)
     holders = HolderChecks(nodes: options.profile.nodes)
     access = AccessChecks(nodes: options.profile.nodes)
     transactions = TransactionChecks(options.profile)

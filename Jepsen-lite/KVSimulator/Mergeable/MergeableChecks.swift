@@ -8,7 +8,9 @@ import KVWire
 /// A read at `quorum` must reflect the writes that were acknowledged at `quorum` before it. A
 /// replica must reflect all acknowledged writes up to its stable time, unless their disks are lost.
 /// It must have folded and purged everything up to that time, with the same result as the others.
+/// Unless replicas move, an increment's result must reflect its coordinator's earlier writes.
 struct MergeableChecks {
+  private let changesMembers: Bool
   /// The dictionaries are used only for lookups, so their order cannot affect a run.
   private var ledgers: [KeyName: MergeableLedger] = [:]
   /// For each key and node, the versions of a set's member that the node has logged.
@@ -17,6 +19,8 @@ struct MergeableChecks {
   private var committed: [KeyName: [HybridTime: APRecord]] = [:]
   private var findings: [String] = []
   private(set) var counts: [MergeableFeature: Int] = [:]
+
+  init(changesMembers: Bool) { self.changesMembers = changesMembers }
 
   mutating func removeFindings() -> [String] {
     defer { findings = [] }
@@ -59,9 +63,15 @@ struct MergeableChecks {
     let problem: String? = ledgers[name]?.acknowledged(
       version, of: kind, isAtOne: receipt.level == .one, start: pending.start, now: now)
     report(problem, of: name)
+    let node: Int = Int(receipt.node.rawValue) - 1
+    if !changesMembers, receipt.responders.contains(receipt.node) {
+      ledgers[name]?.noteApplied(version, by: node, now: now)
+    }
     if case .add = kind {
       let value = VersionedValue(version, receipt.result.map { Bytes(String($0)) })
-      let problem: String? = ledgers[name]?.problem(with: [value]) { $0.version == version }
+      let problem: String? = ledgers[name]?.problem(with: [value]) {
+        $0.version == version || $0.coordinator == node && $0.localAt < pending.start
+      }
       report(problem.map { "in the result of an increment, \($0)" }, of: name)
     }
     return version

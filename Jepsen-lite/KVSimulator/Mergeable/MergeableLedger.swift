@@ -29,6 +29,8 @@ struct MergeableLedger {
     fileprivate var isAtOne: Bool = false
     /// When the write was acknowledged at `quorum` or `all`.
     fileprivate(set) var quorumAt: UInt64 = .max
+    /// When the write was acknowledged, if its coordinator had applied it by then.
+    fileprivate(set) var localAt: UInt64 = .max
 
     init(_ record: APRecord, as version: Version, by coordinator: Int, at time: UInt64) {
       self.version = version
@@ -119,6 +121,12 @@ struct MergeableLedger {
       !isAtOne && $0.isAddition && $0.quorumAt < start && !write.covers($0)
     }
     return missed.map { "removal \(version) has missed the acknowledged addition \($0.version)" }
+  }
+
+  mutating func noteApplied(_ version: Version, by node: Int, now: UInt64) {
+    guard let at = writes.firstIndex(where: { $0.version == version && $0.coordinator == node })
+    else { return }
+    writes[at].localAt = now
   }
 
   // MARK: Values

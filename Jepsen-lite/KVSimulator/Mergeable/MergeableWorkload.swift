@@ -25,6 +25,9 @@ struct MergeableWorkload: Sendable {
   {
     let draw: UInt64 = random.below(12)
     let level: Consistency = draw == 0 ? .all : draw < 6 ? .quorum : .one
+    if retired != nil, random.chance(1, in: 8), let key: String = retired.take() {
+      return PlannedOperation(kind: .delete, key: key, level: level)
+    }
     let slot: Int =
       quietUntil != nil ? 0 : min(random.next().trailingZeroBitCount, counters.count - 1)
     var operation: PlannedOperation =

@@ -31,7 +31,7 @@ import Testing
     let updates: [ObservedUpdate] = try #require(simulation.world.observer.ap.updates[name])
     #expect(Set(updates.map(\.version.replica)).count >= 10)
     var unfolded = MergeableCounter()
-    for update in updates where !update.mayBeLost {
+    for update in updates {
       unfolded.merge(update.record.counter, stableTime: .zero, otherStableTime: .zero)
     }
     let row: Bytes = StateKey(PartitionID(0)).record(name.keyspace, name.key)
