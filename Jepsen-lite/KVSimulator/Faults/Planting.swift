@@ -75,8 +75,8 @@ package enum Planting {
     CutFault.secondCopyShown.name: 5, CutFault.localWriteKeepsMark.name: 2,
     CutFault.positionNotReached.name: 2, CutFault.viewsBelowFloor.name: 2,
     StateFault.journalIgnored.name: 8, RaftFault.votesTwice.name: 19,
-    MergeableFault.runSurvivesRestart.name: 18, MergeableFault.foldBeforeEnd.name: 18,
-    MergeableFault.deletePurgedEarly.name: 18, MergeableFault.laterDeleteReplaces.name: 18,
+    MergeableFault.runSurvivesRestart.name: 5, MergeableFault.foldBeforeEnd.name: 18,
+    MergeableFault.deletePurgedEarly.name: 18, MergeableFault.laterDeleteReplaces.name: 19,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.

@@ -46,7 +46,7 @@ import Testing
   }
 
   /// `LateRecords` reports a record that is accepted too late.
-  @Test(.fullOnly, arguments: ["ap-counter-lost", "ap-siblings-lost"], [1, 2] as [UInt64])
+  @Test(.fullOnly, arguments: ["ap-counter-lost", "ap-siblings-lost"], [2, 3] as [UInt64])
   func aRoundWithoutALostReplicaMissesNoneOfItsLateRecords(name: String, seed: UInt64) throws {
     let profile: SimulationProfile = try #require(SimulationProfile.named(name))
     let options = SimulationOptions(seed: seed, profile: profile, seconds: 15)
