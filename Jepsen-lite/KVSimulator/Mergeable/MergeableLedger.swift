@@ -131,7 +131,7 @@ struct MergeableLedger {
 
   // MARK: Values
 
-  /// Checks the values of a read or of a replica. `isDue` selects the writes that they must reflect.
+  /// Checks the values of a read or a replica. `isDue` selects the writes that they must reflect.
   func problem(with values: [VersionedValue], isDue: (Write) -> Bool) -> String? {
     var shown: [Write] = []
     for value in values {
