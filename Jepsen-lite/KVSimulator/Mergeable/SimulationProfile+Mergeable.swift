@@ -40,7 +40,7 @@ extension SimulationProfile {
   private static func delayingLostRecords(_ policy: ConflictPolicy, as name: String)
     -> SimulationProfile
   {
-    var profile: SimulationProfile = SimulationProfile(name: name)
+    var profile = SimulationProfile(name: name)
       .changingMembers(name: name, nodes: 3)
     profile.apSettings = APSettings(conflict: policy)
     profile.partitions = 2

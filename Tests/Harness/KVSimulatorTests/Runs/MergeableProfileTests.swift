@@ -10,7 +10,7 @@ import Testing
   /// The runs outlast the replacements, so the record first grows with each of them. An idle
   /// partition has a round every ten minutes, and the stored row shrinks with the next increment.
   @Test(.fullOnly) func aCounterIsAsSmallAsANewOneAfterTwentyReplacements() throws {
-    var profile: SimulationProfile = SimulationProfile(name: "calm")
+    var profile = SimulationProfile(name: "calm")
       .changingMembers(name: "calm", nodes: 3)
     profile.apSettings = APSettings(conflict: .counter)
     profile.partitions = 1
