@@ -145,8 +145,15 @@ enum SetCommands {
     try context.bytes(context.positional(0) ?? "", "the key")
   }
 
+  /// Checks all members, so that a command with an invalid one changes nothing.
   private static func members(_ context: Context) throws -> [Bytes] {
-    try context.settings.positionals.dropFirst().map { try context.bytes($0, "the member") }
+    let room: Int = Limits.keyBytes - 1 - (try key(context).count)
+    return try context.settings.positionals.dropFirst().map {
+      let member: Bytes = try context.bytes($0, "the member")
+      guard member.count > room else { return member }
+      throw UsageError(
+        "key or member too long: they have at most \(Limits.keyBytes - 1) bytes together")
+    }
   }
 
   private static func show(
