@@ -8,6 +8,7 @@ extension RaftChecks {
 
   package mutating func persisted(_ number: UInt64, by node: NodeID) {
     let at = Int(node.rawValue) - 1
+    writes[at].durable = number
     for group in groups.indices { groups[group].replicas[at].persisted(number) }
   }
 

@@ -1,5 +1,6 @@
 package import KVBase
 import KVCommand
+import KVHost
 package import KVLog
 internal import KVNodeContract
 
@@ -46,7 +47,15 @@ package struct RaftChecks: Sendable {
   package private(set) var entriesChecked: UInt64 = 0
   package private(set) var elections: UInt64 = 0
 
+  /// The numbers of each node's latest log write and of its latest durable one.
+  var writes: [(submitted: UInt64, durable: UInt64)]
+  /// Whether each node has so many writes in flight that it holds back further records. Its log may
+  /// then still end with entries that its core has replaced.
+  private var holdsRecords: [Bool]
+
   package init(nodes: Int, groups: Int) {
+    writes = Array(repeating: (0, 0), count: nodes)
+    holdsRecords = Array(repeating: false, count: nodes)
     self.groups = Array(
       repeating: Group(
         replicas: Array(repeating: ReplicaView(), count: nodes),
@@ -94,6 +103,11 @@ package struct RaftChecks: Sendable {
           record, number: persist.number, of: at, truncations: &truncations, appended: &appended)
       }
     }
+    if let last = persists.last { writes[at].submitted = last.number }
+    let heldRecords: Bool = holdsRecords[at]
+    holdsRecords[at] =
+      writes[at].submitted >= writes[at].durable + UInt64(HostLimits.persistsInFlight)
+    for group in groups.indices where heldRecords { compareCommitted(group, at) }
     let before = truncations.map { groups[$0.group].replicas[at].isLeader }
     for event in events { observe(event, of: at) }
     for (position, truncation) in truncations.enumerated() where before[position] {
@@ -361,7 +375,7 @@ package struct RaftChecks: Sendable {
   private mutating func compareCommitted(_ group: Int, _ node: Int) {
     let replica = groups[group].replicas[node]
     let through = min(replica.commitClaimed, replica.last)
-    guard through > replica.commitSeen else { return }
+    guard through > replica.commitSeen, replica.isLeader || !holdsRecords[node] else { return }
     var at = max(replica.commitSeen, replica.base) + 1
     groups[group].replicas[node].commitSeen = through
     while at <= through {

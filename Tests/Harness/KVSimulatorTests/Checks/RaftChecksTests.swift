@@ -201,6 +201,19 @@ import Testing
     expect(&checks, has: .stateMachineSafety)
   }
 
+  /// A node with 64 writes in flight reports a commit before it writes the entries.
+  @Test(arguments: [true, false]) func aCommitIsComparedOnceHeldRecordsAreWritten(replaces: Bool) {
+    var checks = checks()
+    let commit: NodeEvent = .committed(group: group, index: LogIndex(1))
+    write(&checks, n1, 64, [entry(1, 1)], isDurable: false)
+    write(&checks, n2, 1, [entry(1, 2)], events: [role(.leader, 2), commit])
+    checks.turn(of: n1, persists: [], events: [commit])
+    expect(&checks, [])
+    checks.persisted(64, by: n1)
+    write(&checks, n1, 65, replaces ? [entry(1, 2)] : [])
+    expect(&checks, replaces ? [] : [.stateMachineSafety])
+  }
+
   @Test func differentDigestsAndResultsAreReported() {
     var checks = checks()
     for (number, node) in [n1, n2, n3].enumerated() {
