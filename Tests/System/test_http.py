@@ -516,7 +516,7 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "append": ("POST append/cp/k", b"1", BOTH),
     "delete": ("DELETE kv/cp/k", None, WRITERS),
     "deletePrefix": ("DELETE kv/cp?prefix=only/", None, BOTH),
-    "changeSet": ("POST sets/sets/k", {"add": ["m"]}, WRITERS),
+    "changeSet": ("POST sets/sets/k", {"add": ["m"]}, BOTH),
     "getSet": ("GET sets/sets/k", None, READERS),
     "deleteSet": ("DELETE sets/sets/k", None, BOTH),
     "scan": ("GET kv/cp", None, READERS),
