@@ -63,7 +63,7 @@ struct MergeableChecks {
     let problem: String? = ledgers[name]?.acknowledged(
       version, of: kind, isAtOne: receipt.level == .one, start: pending.start, now: now)
     report(problem, of: name)
-    let node: Int = Int(receipt.node.rawValue) - 1
+    let node = Int(receipt.node.rawValue) - 1
     if !changesMembers, receipt.responders.contains(receipt.node) {
       ledgers[name]?.noteApplied(version, by: node, now: now)
     }
