@@ -88,6 +88,10 @@ def large_keys(count: int) -> list[str]:
     return (LARGE_KEYS * 17)[:count]
 
 
+def members(count: int) -> list[str]:
+    return [f"m{number}" for number in range(count)]
+
+
 def gets(count: int) -> bytes:
     return http("POST txn/redis", {"then": [{"get": {"key": key}} for key in large_keys(count)]})
 
@@ -101,6 +105,9 @@ ROUTES = [
     named("get ttl", "GET kv/default/*?with_ttl=true"),
     named("deletePrefix", "DELETE kv/ap?prefix=*"),
     named("add", "POST counters/default/*"),
+    named("getSet", "GET sets/sets/k?member=*", KEY - 2),
+    Case(HTTP, "changeSet", 1024, lambda n: http("POST sets/sets/k", {"add": members(n)})),
+    named("deleteSet", "DELETE sets/sets/*", KEY - 1),
     Case(HTTP, "scan", 1024, lambda n: http(f"GET kv/default?prefix=big&limit={n}")),
     Case(HTTP, "scan ap", 1024, lambda n: http(f"GET kv/ap?prefix=big&limit={n}")),
     Case(HTTP, "batchGet", 1024, lambda n: http("POST batch-get/default", {"keys": large_keys(n)})),

@@ -48,6 +48,7 @@ def cluster(programs, port) -> Iterator[Cluster]:
         one.kvctl.run("keyspace", "create", "redis", "--pinned")
         one.kvctl.run("keyspace", "create", "ap", "--mode", "ap")
         one.kvctl.run("keyspace", "create", "past", "--history")
+        one.kvctl.run("keyspace", "create", "sets", "--mode", "ap", "--conflict", "set")
         for key in LARGE_KEYS[:2] * 2:
             assert one.http().send(f"PUT /v1/kv/past/{key}", LARGE_VALUE).status == 200
         for keyspace in ("default", "redis", "ap"):
