@@ -1,4 +1,4 @@
-// swift-tools-version: 6.2
+// swift-tools-version: 6.3
 import Foundation
 import PackageDescription
 
@@ -42,10 +42,13 @@ enum Group: String {
   case repository = "Repository"
 }
 
+/// A library's folders may hold the design of their mechanism as a `README.md`.
 func library(_ name: String, in group: Group, _ dependencies: [Target.Dependency]) -> Target {
-  .target(
-    name: name, dependencies: dependencies, path: "Sources/\(group.rawValue)/\(name)",
-    swiftSettings: settings)
+  let path = "Sources/\(group.rawValue)/\(name)"
+  let files = FileManager.default.subpaths(atPath: "\(Context.packageDirectory)/\(path)") ?? []
+  return .target(
+    name: name, dependencies: dependencies, path: path,
+    exclude: files.filter { $0.hasSuffix("README.md") }, swiftSettings: settings)
 }
 
 func harness(_ name: String, _ dependencies: [Target.Dependency]) -> Target {

@@ -1,4 +1,4 @@
-/// One operation of a recorded history. docs/testing/histories.md describes the format.
+/// One operation of a recorded history. Jepsen-lite/docs/histories.md describes the format.
 ///
 /// An operation with an unknown outcome may take effect once at any time after its start, or never.
 /// Intervals are closed: if one operation ends at the instant another starts, the two are

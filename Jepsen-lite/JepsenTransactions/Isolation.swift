@@ -1,5 +1,5 @@
 /// An isolation level of transactions, with Elle's name for it. The levels are defined by the
-/// anomalies that they forbid (Adya, 1999). docs/testing/checkers.md has the rules.
+/// anomalies that they forbid (Adya, 1999). Jepsen-lite/docs/checkers.md has the rules.
 package enum Isolation: String, CaseIterable, Sendable {
   case strictSerializable = "strict-serializable"
   case serializable

@@ -1,7 +1,7 @@
 package import JepsenHistory
 
 /// Checks the isolation of transactions on lists, by searching for cycles among their dependencies
-/// (Adya, 1999; Kingsbury and Alvaro, 2020). docs/testing/checkers.md has the rules.
+/// (Adya, 1999; Kingsbury and Alvaro, 2020). Jepsen-lite/docs/checkers.md has the rules.
 package enum ListAppendChecker {
   /// - Parameters:
   ///   - history: Transactions, and plain appends and reads of lists, in any order. Every list

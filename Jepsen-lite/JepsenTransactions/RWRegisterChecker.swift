@@ -1,7 +1,7 @@
 package import JepsenHistory
 
 /// Checks the isolation of transactions on registers. It looks for a forbidden dependency cycle
-/// first, and then searches for a valid order. docs/testing/checkers.md has the rules.
+/// first, and then searches for a valid order. Jepsen-lite/docs/checkers.md has the rules.
 package enum RWRegisterChecker {
   /// - Parameters:
   ///   - history: Transactions, and plain reads and writes, in any order. No value is written to

@@ -24,7 +24,7 @@ from System.namespaces import Container, Hosts
 from System.processes import ROOT, STEP_SECONDS, Failure, attempt, note, require, run
 
 MANIFESTS = ROOT / "deploy/kubernetes"
-MANUAL = ROOT / "docs/operating/kubernetes.md"
+MANUAL = ROOT / "deploy/kubernetes/README.md"
 DOCKERFILE = ROOT / "deploy/docker/Dockerfile"
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
 NODES = "app.kubernetes.io/name=kvstore"

@@ -1,5 +1,5 @@
 # Hourly, encrypted backups of the cluster of kvstore.yaml. Before you apply this file, set the
-# image and the location, and create two Secrets as docs/operating/kubernetes.md describes.
+# image and the location, and create two Secrets as deploy/kubernetes/README.md describes.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
 # A three-node cluster for Kubernetes 1.27 or later. Before you apply this file, set the image and
-# create the Secret kvstore-certs. docs/operating/kubernetes.md has the commands, and describes how
+# create the Secret kvstore-certs. deploy/kubernetes/README.md has the commands, and describes how
 # to change the members, back up, restore and recover.
 apiVersion: v1
 kind: ConfigMap

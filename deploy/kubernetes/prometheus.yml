@@ -1,5 +1,5 @@
 # A job for a Prometheus inside Kubernetes; this file is not a manifest. Mount the Secret
-# kvstore-scrape at the folder kvstore beside the configuration. docs/operating/kubernetes.md
+# kvstore-scrape at the folder kvstore beside the configuration. deploy/kubernetes/README.md
 # describes how to create it.
 scrape_configs:
   - job_name: kvnode

@@ -1,5 +1,5 @@
 # Turns the volume of a stopped survivor into the first node of a new cluster. Set the image.
-# Run it with the function run_job of docs/operating/kubernetes.md, which fills in the node ID.
+# Run it with the function run_job of deploy/kubernetes/README.md, which fills in the node ID.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -1,5 +1,5 @@
 # Verifies or restores a backup of backup.yaml. Set the image, and run it with the function run_job
-# of docs/operating/kubernetes.md, which fills in the subcommand, the backup's name and any flags.
+# of deploy/kubernetes/README.md, which fills in the subcommand, the backup's name and any flags.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -27,8 +27,8 @@ package enum ComparisonCommand: HarnessCommand {
       Flag(
         "schedule", value: "FILE",
         "read faults from a file instead: 'at 10 s: cut n3 for 5 s' (see "
-          + "docs/testing/schedules.md); the load lasts until 10 s after the last fault, or for "
-          + "--seconds if that is longer"
+          + "Jepsen-lite/docs/schedules.md); the load lasts until 10 s after the last fault, or "
+          + "for --seconds if that is longer"
       ),
       Flag("nemesis", value: "N,…", "use these nemeses instead: see jepsen-lite run --help"),
       Flag(

@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// Computes the time fields of a leader's entries. See docs/internals/time.md.
+/// Computes the time fields of a leader's entries. See Sources/Base/KVBase/README.md.
 ///
 /// Each entry carries the monotonic time since the leader's previous entry, and the first entry of
 /// a term carries none. A leader appends its first entry after it has received all earlier entries

@@ -180,7 +180,7 @@ package struct Generation: RawRepresentable, Hashable, Comparable, Sendable,
 /// Identifies the client that sends a mutation: the time at which the client was created, plus 64
 /// random bits. After a partition has discarded a client's session, the creation time lets the
 /// partition reject that client as expired instead of treating it as new (see
-/// docs/internals/client-sessions.md).
+/// Sources/Storage/KVState/Sessions/README.md).
 @frozen
 @usableFromInline
 package struct ClientID: Hashable, Comparable, Sendable, CustomStringConvertible {

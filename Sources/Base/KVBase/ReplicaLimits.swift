@@ -74,7 +74,8 @@ package struct ReplicaLimits: Sendable {
   package init(_ adjust: (inout ReplicaLimits) -> Void = { _ in }) { adjust(&self) }
 }
 
-/// The sizes into which a large write is divided. See docs/internals/large-writes.md.
+/// The sizes into which a large write is divided. See
+/// Sources/Storage/KVState/LargeWrites/README.md.
 package struct LargeWriteLimits: Sendable {
   /// The number of changes, and their size, at which a step ends. Every step has at least one.
   package var stepKeys = 2048

@@ -2,7 +2,7 @@ package import KVBase
 
 /// Lets a group deduplicate retries, so that a mutation takes effect once. Identifies the client,
 /// the mutation, and the oldest mutation whose result the client still awaits. See
-/// docs/internals/client-sessions.md.
+/// Sources/Storage/KVState/Sessions/README.md.
 package struct SessionStamp: Hashable, Sendable {
   package var client: ClientID
   /// Counts the client's mutations from 1, across all groups.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A log entry of a restore. Every entry is idempotent, so none needs a client session. See
-/// docs/internals/restore.md.
+/// Sources/Client/KVBackupClient/Restores/README.md.
 package struct RestoreEntry: Hashable, Sendable {
   package enum Step: Hashable, Sendable {
     /// Records the restore in the cluster map, if the map's epoch is still `attempt`.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A part of a write that exceeds one log entry. Replicas store it, and it has no effect until an
-/// entry of the same term commits all parts. See docs/internals/large-writes.md.
+/// entry of the same term commits all parts. See Sources/Storage/KVState/LargeWrites/README.md.
 package struct StagedPart: Hashable, Sendable {
   /// The payload fills at most this many rows of `Limits.valueBytes`. A larger one fails to decode.
   package static var rows: Int { 2 }

@@ -53,7 +53,7 @@ package struct CallOptions: Sendable {
   /// written to the records that they have locked.
   package var includesPending = false
   /// Whether a multi-get or a scan at level `linearizable` or `quorum` reads one cut, in which each
-  /// transaction is complete or absent. See docs/internals/cuts.md.
+  /// transaction is complete or absent. See Sources/Storage/KVState/Cuts/README.md.
   package var usesCut = true
   /// Whether a scan's first page saves its views at once, so that each partition's pages all come
   /// from one state.

@@ -7,7 +7,7 @@ package import KVLoop
 internal import KVWire
 
 /// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. All state in this module
-/// that is not `Locked` is confined to one event loop. See docs/internals/etcd.md.
+/// that is not `Locked` is confined to one event loop. See Sources/FrontEnds/KVEtcd/README.md.
 package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
   package let usage: GRPCUsage
   let frontEnd: FrontEnd

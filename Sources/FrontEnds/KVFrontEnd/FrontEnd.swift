@@ -9,7 +9,7 @@ package import KVWire
 internal import Synchronization
 
 /// Authenticates the callers of the HTTP, Redis and etcd ports, and supplies the clients that
-/// forward their requests. See docs/internals/front-ends.md.
+/// forward their requests. See Sources/FrontEnds/KVFrontEnd/README.md.
 package final class FrontEnd: Sendable {
   /// The running node, as the front ends see it.
   package struct Node: Sendable {

@@ -7,7 +7,8 @@ internal import KVRedisCommands
 internal import KVWire
 
 /// Answers `SENTINEL`, and announces a new master to the subscribers of one loop. The master is
-/// only a recommendation, because every node serves every command. See docs/internals/redis.md.
+/// only a recommendation, because every node serves every command. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 final class Sentinel {
   /// Published messages on this channel are dropped, because they could redirect other clients.
   static let switchChannel: Bytes = "+switch-master"

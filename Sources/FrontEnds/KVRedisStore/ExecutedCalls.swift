@@ -7,7 +7,8 @@ internal import KVRESP
 internal import KVRedisCommands
 internal import KVWire
 
-/// Sends commands to the leader that executes them. See docs/internals/redis.md.
+/// Sends commands to the leader that executes them. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 struct ExecutedCalls {
   /// A pop with an unknown outcome is retried without a practical limit: for over a century.
   private static var popTimeout: TimeAmount { .seconds(1 << 32) }

@@ -9,7 +9,8 @@ package import KVRESP
 package import KVRedisCommands
 internal import KVWire
 
-/// Executes Redis commands on the cluster with the caller's rights. See docs/internals/redis.md.
+/// Executes Redis commands on the cluster with the caller's rights. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 ///
 /// A connection must wait for one call before it makes the next. Failures are error replies.
 package actor RedisStore {

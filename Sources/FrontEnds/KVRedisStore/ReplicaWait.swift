@@ -9,7 +9,7 @@ package import KVRedisCommands
 internal import KVWire
 
 /// A WAIT or a WAITAOF. The leader's copy of a write counts as Redis's primary, and the others as
-/// its replicas. See docs/internals/redis.md#wait.
+/// its replicas. See Sources/FrontEnds/KVRedisCommands/README.md#wait.
 package struct ReplicaWait: Sendable {
   private let isAOF: Bool
   private let wantedCopies: Int

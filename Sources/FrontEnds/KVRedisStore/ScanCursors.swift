@@ -2,7 +2,8 @@ package import KVBase
 internal import KVCommand
 
 /// The positions of the cluster's SCANs. Clients need an integer as a cursor, but a position is a
-/// key. Each node sends its new cursors to the others. See docs/internals/redis.md.
+/// key. Each node sends its new cursors to the others. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 ///
 /// A cursor consists of 10 random bits and a fingerprint of its position. It is below 2^53, because
 /// JavaScript clients convert it to a floating-point number.

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVCommand
 
-/// The limits of Redis commands. See docs/internals/redis.md.
+/// The limits of Redis commands. See Sources/FrontEnds/KVRedisCommands/README.md.
 enum StoreLimits {
   /// No request starts with less time left, because its outcome would probably be unknown.
   static var shortestTimeout: Duration { .milliseconds(100) }

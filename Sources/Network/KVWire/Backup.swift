@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 package import KVLeaderless
 
-/// One step of a backup. See docs/internals/backup.md.
+/// One step of a backup. See Sources/Storage/KVBackup/README.md.
 ///
 /// Encoding: u64 attempt, u8 action. A hold, a release and a read add a u32 group. A read then has
 /// u8 plane, u8 whether a start follows, and the start: u32 keyspace, key (u16 length, bytes).

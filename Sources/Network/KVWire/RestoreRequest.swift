@@ -3,7 +3,7 @@ package import KVCommand
 package import KVLeaderless
 
 /// One step of a restore, for the group that the request's metadata names. Every step is
-/// idempotent. See docs/internals/restore.md.
+/// idempotent. See Sources/Client/KVBackupClient/Restores/README.md.
 ///
 /// Encoding: u8 kind, u64 attempt, then the fields of that kind, in the notation of
 /// docs/reference/protocol.md:

@@ -3,7 +3,8 @@ package import KVLeaderless
 internal import KVNodeContract
 internal import KVWire
 
-/// A step that fills an ap replica from a backup. See docs/internals/restore.md.
+/// A step that fills an ap replica from a backup. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 ///
 /// A repeated or delayed step is harmless, because it has the effect of a delayed hint or commit.
 package enum APRestoreStep: Sendable {

@@ -4,7 +4,7 @@ package import KVNodeContract
 package import KVWire
 
 /// Authenticates a node's inbound connections and authorizes its requests. See
-/// docs/internals/access-control.md.
+/// Sources/Node/KVAccess/README.md.
 ///
 /// The node calls `admit` for each HELLO. For each request that `mustCheck` selects, it calls
 /// `authorize`, and then `started` once the request is routed. It passes every new cluster map to

@@ -5,7 +5,7 @@ internal import KVSaga
 internal import KVWire
 
 /// The requests that a client may send. All authorization rules are here or in an
-/// `AdminDescriptor`, and docs/internals/access-control.md explains them.
+/// `AdminDescriptor`, and Sources/Node/KVAccess/README.md explains them.
 ///
 /// No switch has a `default`, so a new kind of request does not compile until it has a rule.
 struct Permissions: Hashable, Sendable {

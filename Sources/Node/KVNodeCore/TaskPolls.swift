@@ -5,7 +5,7 @@ internal import KVState
 internal import KVWire
 
 /// Offers the available tasks of the partitions that this node leads to the workers that poll. See
-/// docs/internals/saga-tasks.md.
+/// Sources/Algorithms/KVSaga/Tasks/README.md.
 ///
 /// An offer only names a saga, and the worker then claims its task with a log entry. A task is
 /// offered to one poll at a time, and again if it is still available after `offerTime`.

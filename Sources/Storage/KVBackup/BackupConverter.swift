@@ -6,7 +6,8 @@ internal import KVSaga
 package import KVState
 
 /// Rewrites the rows of a backup for other keyspace IDs, partitions and elapsed times. It omits the
-/// `UnfinishedWork` that cannot continue there. See docs/internals/restore.md.
+/// `UnfinishedWork` that cannot continue there. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 package struct BackupConverter: Sendable {
   package typealias Placed = (partition: PartitionID, row: BackupPage.Row)
 

@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 
 /// Decides whether one attempt of a backup has captured a single point in time, and which views
-/// hold the data of that point. See docs/internals/backup.md.
+/// hold the data of that point. See Sources/Storage/KVBackup/README.md.
 ///
 /// The client must send the holds, then the requests for the ap views, then the releases, and must
 /// begin each phase only after the replies to the previous one.

@@ -44,7 +44,8 @@ package struct BackupManifest: Hashable, Sendable {
     package func file(_ plane: Plane) -> FileSummary { plane == .cp ? cpFile : apFile }
   }
 
-  /// The backup against which an increment stores its changes. See docs/internals/increments.md.
+  /// The backup against which an increment stores its changes. See
+  /// Sources/Client/KVBackupClient/Increments/README.md.
   package struct Base: Hashable, Sendable {
     private static let nameBytes: Int = 1024
 

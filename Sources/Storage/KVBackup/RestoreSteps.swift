@@ -2,7 +2,8 @@ package import KVBase
 package import KVCommand
 internal import KVState
 
-/// The steps of a restore that depend on the manifest. See docs/internals/restore.md.
+/// The steps of a restore that depend on the manifest. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 extension BackupManifest {
   /// The ID under which the map records a restore that converts the backup. Release 0.3.0 takes it
   /// for another backup's, and so does not continue that restore with unconverted rows.

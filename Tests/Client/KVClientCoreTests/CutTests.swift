@@ -4,8 +4,8 @@ import KVCommand
 import KVWire
 import Testing
 
-/// The client's side of docs/internals/cuts.md. Node 1 leads partition 0, and node 2 partition 1.
-/// Each has two keys, whose value names the step that has read it.
+/// The client's side of Sources/Storage/KVState/Cuts/README.md. Node 1 leads partition 0, and node
+/// 2 partition 1. Each has two keys, whose value names the step that has read it.
 @Suite final class CutTests {
   private let cluster = FakeCluster(partitions: 2)
   private var keys: [Bytes] = []

@@ -5,7 +5,7 @@ import KVWire
 import Testing
 
 /// How a client handles a partition that refuses its session, and how it ends its sessions
-/// (docs/internals/client-sessions.md).
+/// (Sources/Storage/KVState/Sessions/README.md).
 @Suite struct SessionTests {
   private func put(_ key: Bytes) -> ClientOperation { .mutate(key: key, .put(value: "v")) }
 

@@ -115,7 +115,7 @@ import Testing
     }
   }
 
-  private static let readme = Repository.url(of: "docs/testing/schedules.md").path
+  private static let readme = Repository.url(of: "Jepsen-lite/docs/schedules.md").path
 
   @Test func impossibleFaultsAreRefused() throws {
     let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)

@@ -82,7 +82,7 @@ import Testing
 
   @Test func namesInTheInternalsPagesExist() throws {
     _ = try file(Documents.requestPath)
-    for page in try Repository.files(where: { $0.path.hasPrefix("docs/internals/") }) {
+    for page in try Repository.files(where: Documents.isAboutCode) {
       expectNone(Documents.findings(page, try index()))
     }
   }

@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// Retry deduplication, as described in docs/internals/client-sessions.md.
+/// Retry deduplication, as described in Sources/Storage/KVState/Sessions/README.md.
 @Suite struct DeduplicationTests {
   private struct Sent {
     var stamp: SessionStamp

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// The sessions that a partition evicts, and the clients that it admits afterwards
-/// (docs/internals/client-sessions.md).
+/// (Sources/Storage/KVState/Sessions/README.md).
 @Suite struct StateEvictionTests {
   private let group = GroupID(1)
 

@@ -2,7 +2,7 @@ package import KVBase
 internal import KVCommand
 
 /// The remains of a purged saga whose caller chose its ID. They keep the ID from starting another
-/// saga, and tell the caller the outcome. See docs/internals/sagas.md.
+/// saga, and tell the caller the outcome. See Sources/Algorithms/KVSaga/README.md.
 package struct SagaReceipt: Hashable, Sendable {
   /// The part of a receipt that an `EndedSaga` needs in addition to its own fields.
   struct Details: Hashable, Sendable {

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVCommand
 
-/// The apply rules of tasks and signals. See docs/internals/saga-tasks.md.
+/// The apply rules of tasks and signals. See Sources/Algorithms/KVSaga/Tasks/README.md.
 ///
 /// A task that was claimed may take effect at any later time, because no node can stop a paused
 /// worker. Only the failure of its first and only claim shows that it never will.

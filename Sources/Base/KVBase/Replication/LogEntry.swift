@@ -17,8 +17,8 @@ package struct LogEntry: Hashable, Sendable {
   @usableFromInline package var term: Term
   @usableFromInline package var kind: EntryKind
   /// The milliseconds on the leader's monotonic clock since its previous entry in this term. Their
-  /// sum is the group's elapsed time (docs/internals/time.md). Always 0 before the version entry of
-  /// `ClusterVersion.second`.
+  /// sum is the group's elapsed time (Sources/Base/KVBase/README.md). Always 0 before the version
+  /// entry of `ClusterVersion.second`.
   @usableFromInline package var elapsedDelta: UInt32 = 0
   /// The entry's timestamp ("log time"), in milliseconds since 1970. It is the leader's clock or
   /// the latest log time that the leader has seen, whichever is later, so it never decreases. A

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The users and roles of a cluster. They share one namespace. The table is part of the meta
-/// group's cluster map, but `ClusterView` leaves it out. See docs/internals/access-control.md.
+/// group's cluster map, but `ClusterView` leaves it out. See Sources/Node/KVAccess/README.md.
 package struct AccessTable: Hashable, Sendable {
   /// Whether clients must authenticate. Otherwise every request is permitted.
   package var isEnabled = false

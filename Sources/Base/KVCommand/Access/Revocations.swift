@@ -2,7 +2,7 @@ package import KVBase
 
 /// The times at which users and nodes were removed. A certificate that was issued until the removal
 /// of its subject stays invalid, even if the name is used again. Always empty before the sixth
-/// cluster version. See docs/internals/access-control.md.
+/// cluster version. See Sources/Node/KVAccess/README.md.
 package struct Revocations: Hashable, Sendable {
   /// Wall-clock times by common name. Sort the keys before iterating.
   private var times: [String: UInt64] = [:]

@@ -1,6 +1,7 @@
 package import KVBase
 
-/// An unfinished restore, as the cluster map records it. See docs/internals/restore.md.
+/// An unfinished restore, as the cluster map records it. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 package struct RestoreState: Hashable, Sendable {
   package enum Stage: UInt8, OpenCase, Sendable {
     /// The groups are being locked and checked for records. Reads are still served.

@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// The planted faults of held writes. See docs/internals/held-writes.md.
+/// The planted faults of held writes. See Sources/Node/KVAPEngine/HeldWrites/README.md.
 package enum HolderFault: String, PlantedFault {
   case marksIgnored = "the stable time passes a write that a holder has not delivered"
   case unheardHolderSkipped = "a replica ignores a holder whose mark it does not know"

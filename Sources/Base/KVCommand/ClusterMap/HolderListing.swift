@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A member's permission to hold the writes of sloppy keyspaces. While a member is listed, no
-/// stable time passes its mark. See docs/internals/held-writes.md.
+/// stable time passes its mark. See Sources/Node/KVAPEngine/HeldWrites/README.md.
 package struct HolderListing: Hashable, Sendable {
   package let node: NodeID
   /// The epoch of the first map with this listing. A node that is listed again gets a new one.

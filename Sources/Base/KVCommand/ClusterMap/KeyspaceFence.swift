@@ -4,7 +4,7 @@ package import KVBase
 /// with an outdated map would serve the old contents after the swap.
 ///
 /// The fence ends when the group drops either keyspace, so the cluster map alone decides the
-/// outcome. See docs/internals/restore.md.
+/// outcome. See Sources/Client/KVBackupClient/Restores/README.md.
 package struct KeyspaceFence: Hashable, Sendable {
   package var keyspace: KeyspaceID
   /// The staged keyspace that is to replace it.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A keyspace that is being restored into a running cluster. It has an ID and has reserved its
-/// name, but no request can reach it. See docs/internals/restore.md.
+/// name, but no request can reach it. See Sources/Client/KVBackupClient/Restores/README.md.
 package struct StagedKeyspace: Hashable, Sendable {
   /// See `RestoreState.attempt`.
   package var attempt: Epoch

@@ -1,6 +1,7 @@
 package import KVBase
 
-/// The limits of the cuts that multi-gets and scans read. See docs/internals/cuts.md.
+/// The limits of the cuts that multi-gets and scans read. See
+/// Sources/Storage/KVState/Cuts/README.md.
 package enum CutLimits {
   /// How long a claim lasts after its last use, for a read of several calls and for a single call.
   package static var scanHold: TimeAmount { .seconds(60) }

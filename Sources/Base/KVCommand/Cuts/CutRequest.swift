@@ -1,7 +1,7 @@
 package import KVBase
 
 /// Accompanies a multi-get or a scan that reads a *cut*: one position in each partition, at which
-/// no transaction is partly visible. See docs/internals/cuts.md.
+/// no transaction is partly visible. See Sources/Storage/KVState/Cuts/README.md.
 @usableFromInline package struct CutRequest: Hashable, Sendable {
   @usableFromInline package enum Step: UInt8, Sendable, CaseIterable {
     /// Reads without a cut, for `includesLifetimes`.

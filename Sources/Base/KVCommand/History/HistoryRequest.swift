@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A request to a history keyspace. Each case names the `HistoryReply.Body` of its reply. See
-/// docs/internals/history.md.
+/// Sources/Storage/KVState/History/README.md.
 package enum HistoryRequest: Hashable, Sendable {
   /// Replies with `result`.
   case operation(RevisionOperation)

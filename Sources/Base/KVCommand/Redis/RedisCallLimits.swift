@@ -1,6 +1,7 @@
 internal import KVBase
 
-/// The limits of the Redis commands that a leader executes. See docs/internals/redis.md.
+/// The limits of the Redis commands that a leader executes. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 package enum RedisCallLimits {
   /// Maximum encoded size of a call's commands and watched keys. More is an error.
   package static var requestBytes: Int { Limits.frameBytes - (64 << 10) }

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The effects of the Redis calls that a leader has executed together. Replicas store them without
-/// running any command. See docs/internals/redis.md.
+/// running any command. See Sources/FrontEnds/KVRedisCommands/README.md.
 package struct RedisEntry: Hashable, Sendable {
   package struct Message: Hashable, Sendable {
     package let channel: Bytes

@@ -13,7 +13,7 @@ package struct GroupTime: Hashable, Sendable {
 }
 
 /// The point in a group's elapsed time, in milliseconds, at which a record, a lease or a retained
-/// change ends. Fields use 0 for "no deadline". See docs/internals/time.md.
+/// change ends. Fields use 0 for "no deadline". See Sources/Base/KVBase/README.md.
 ///
 /// From `ClusterVersion.sixth` on, a user's record can have an *absolute* deadline instead. Its
 /// highest bit is set, and the others are a wall time. Only the methods that take a `GroupTime`

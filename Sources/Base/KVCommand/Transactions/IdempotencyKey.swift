@@ -1,7 +1,8 @@
 package import KVBase
 
 /// A name that a user gives to a transaction, so that repeating the transaction returns its first
-/// result. Unlike a client session, it outlives the client. See docs/internals/transactions.md.
+/// result. Unlike a client session, it outlives the client. See
+/// Sources/Storage/KVState/Transactions/README.md.
 package struct IdempotencyKey: Hashable, Sendable {
   package static var keyBytes: Int { 128 }
   package static var userBytes: Int { 255 }

@@ -2,7 +2,7 @@ package import KVBase
 
 /// Comparisons and two lists of operations in a cp keyspace. If all comparisons hold, the first
 /// list runs, and otherwise the second. Requires a `TransactionPlan` if it spans partitions. See
-/// docs/internals/transactions.md.
+/// Sources/Storage/KVState/Transactions/README.md.
 package struct Transaction: Hashable, Sendable {
   package var keyspace: KeyspaceID
   package var comparisons: [Comparison]

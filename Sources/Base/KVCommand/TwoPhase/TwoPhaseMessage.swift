@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A step of a transaction across partitions, as a log entry or as a message to a partition's
-/// leader. See docs/internals/two-phase-commit.md.
+/// leader. See Sources/Node/KVCPEngine/TwoPhase/README.md.
 package struct TwoPhaseMessage: Hashable, Sendable {
   package indirect enum Step: Hashable, Sendable {
     /// These two are entries of a participant. `isReadOnly` refers to the whole transaction. A

@@ -7,7 +7,7 @@ internal import KVState
 internal import KVWire
 
 /// Takes a cut and copies its views, and starts again if the cut is invalid or its views are lost.
-/// See docs/internals/backup.md.
+/// See Sources/Storage/KVBackup/README.md.
 package struct BackupTaker {
   /// Runs before a valid cut is copied. The simulator checks its views there.
   package typealias Inspector = (BackupCut, ClusterMap, ViewReader) async throws -> Void

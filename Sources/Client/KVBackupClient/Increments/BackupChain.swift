@@ -3,7 +3,8 @@ internal import KVBase
 package import KVCommand
 internal import KVState
 
-/// A backup and all the bases that it needs. See docs/internals/increments.md.
+/// A backup and all the bases that it needs. See
+/// Sources/Client/KVBackupClient/Increments/README.md.
 package struct BackupChain: Sendable {
   package static let maximumIncrements: Int = 24
 

@@ -3,7 +3,8 @@ package import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Restores one keyspace into a running cluster. See docs/internals/restore.md.
+/// Restores one keyspace into a running cluster. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 package struct KeyspaceRestorer: Sendable {
   /// The number of versions that a replaced keyspace may use during the first load, if its versions
   /// are not behind the clock anyway. It is small, because versions should stay behind the clock.

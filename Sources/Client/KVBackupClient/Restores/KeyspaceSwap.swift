@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVWire
 
 /// Takes a keyspace out of service, so that a staged one can replace it. See
-/// docs/internals/restore.md.
+/// Sources/Client/KVBackupClient/Restores/README.md.
 struct KeyspaceSwap: Sendable {
   /// The replaced keyspace has reached the version of the restored records during their load.
   struct VersionsOvertaken: Error {

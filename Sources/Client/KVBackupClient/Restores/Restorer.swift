@@ -4,7 +4,7 @@ internal import KVCommand
 internal import KVWire
 
 /// Restores a backup into a cluster without data, or continues an interrupted restore of the
-/// same backup. See docs/internals/restore.md.
+/// same backup. See Sources/Client/KVBackupClient/Restores/README.md.
 package struct Restorer: Sendable {
   /// The state that outlasts a retry after an outdated map.
   private struct Run {

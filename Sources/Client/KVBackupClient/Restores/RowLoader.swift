@@ -41,7 +41,8 @@ struct RowLoader: Sendable {
   let target: RestoreAttempt
 
   /// Sends one partition after the other, in descending order of the nodes' store keys, so that
-  /// the flushed files do not overlap earlier ones. See docs/internals/restore.md.
+  /// the flushed files do not overlap earlier ones. See
+  /// Sources/Client/KVBackupClient/Restores/README.md.
   func load(convertedBy converter: BackupConverter?) async throws {
     var converter = converter
     var meter = RowMeter(target.cluster.host.makeProgress("restore"), backup.manifest)

@@ -13,7 +13,7 @@ package protocol SpoolFile: AnyObject {
 
 /// Collects a key range of one keyspace from a cut or a backup, as one sorted *run* per partition.
 /// Nothing is read from it until it is complete, so its records never mix two instants. See
-/// docs/internals/snapshot-scans.md.
+/// Sources/Client/KVBackupClient/Snapshots/README.md.
 ///
 /// A record in the file is a u16 key length, a u32 row length, the key and the stored row.
 package final class SnapshotSpool {

@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVWire
 
-/// Finds and keeps the cut of one multi-get or one page of a scan. See docs/internals/cuts.md.
+/// Finds and keeps the cut of one multi-get or one page of a scan. See
+/// Sources/Storage/KVState/Cuts/README.md.
 ///
 ///     opening ── the positions meet all needs ─────────────────────────▶ fixed
 ///        ├── otherwise ──▶ recording ──▶ listing ── some states do ──▶ fixed, and read again

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 /// A position in each of some partitions, at which no transaction is partly visible, and the nodes
-/// that keep those states. See docs/internals/cuts.md.
+/// that keep those states. See Sources/Storage/KVState/Cuts/README.md.
 package final class ReadCut: Sendable {
   struct Entry: Sendable {
     let partition: PartitionID

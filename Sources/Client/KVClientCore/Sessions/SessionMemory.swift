@@ -9,7 +9,7 @@ package import KVWire
 /// the latest hybrid timestamp, and the latest version of each of the `ClientLimits.sessionKeys`
 /// most recently used keys. Once it has dropped one, it reads all other keys at `quorum`. That
 /// misses a version which only a minority has, so it also keeps the latest time of such a version
-/// in each partition. See docs/internals/ap-replication.md#session-tokens.
+/// in each partition. See Sources/Node/KVAPEngine/README.md#session-tokens.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID

@@ -4,7 +4,7 @@ internal import KVFrontEnd
 internal import KVLoop
 internal import KVWire
 
-/// The health of a port, which its loops share. See docs/internals/etcd.md.
+/// The health of a port, which its loops share. See Sources/FrontEnds/KVEtcd/README.md.
 ///
 /// It reads only on demand, so that an idle keyspace's group stays idle. A read that finds no
 /// leader starts an outage. The read is then repeated until a leader responds, and probes fail

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVCommand
 
-/// The results that a node's clients are fetching in parts. See docs/internals/redis.md.
+/// The results that a node's clients are fetching in parts. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 ///
 /// Losing one is harmless. A recorded result is also in the group's rows, and any other call has
 /// had no effect and runs again.

@@ -25,7 +25,8 @@ package enum Removal: Comparable, Sendable {
   }
 }
 
-/// The conditions under which a call with a `popWindow` may pop. See docs/internals/redis.md.
+/// The conditions under which a call with a `popWindow` may pop. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 struct PopAdmission {
   static var refusal: CommandError {
     CommandError(

@@ -6,7 +6,7 @@ internal import KVState
 internal import KVWire
 
 /// Stores writes at level `one` for the replicas of sloppy keyspaces, and delivers them. Only the
-/// host's worker uses its holder. See docs/internals/held-writes.md.
+/// host's worker uses its holder. See Sources/Node/KVAPEngine/HeldWrites/README.md.
 ///
 /// `HeldRequests` gives a write its version, and the holder appends it to a log of its own. When
 /// the write is durable, `HeldDeliveries` sends it to a replica. When that replica has stored it,

@@ -3,7 +3,7 @@ package import KVCommand
 package import KVSaga
 
 /// A message of an atomic read to a partition's leader. No log stores it. See
-/// docs/internals/atomic-reads.md.
+/// Sources/Node/KVCPEngine/AtomicReads/README.md.
 package struct AtomicReadMessage: Hashable, Sendable {
   /// The state from which a part was read.
   package struct View: Hashable, Sendable {

@@ -7,7 +7,7 @@ internal import KVState
 internal import KVWire
 
 /// A leader's share in atomic reads. It coordinates the reads whose lowest partition is its own,
-/// and serves its parts of all. See docs/internals/atomic-reads.md.
+/// and serves its parts of all. See Sources/Node/KVCPEngine/AtomicReads/README.md.
 struct AtomicReads: Sendable {
   private var reads: [LiveRead] = []
   private(set) var lastAttempt: UInt32

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 /// The records of an attempt's first round that may expire before the read ends. Each further round
-/// asks which of them are gone. See docs/internals/atomic-reads.md#expiry.
+/// asks which of them are gone. See Sources/Node/KVCPEngine/AtomicReads/README.md#expiry.
 struct ExpiringRecords: Sendable {
   /// The coordinator's clocks when the attempt began.
   private let start: Now

@@ -6,7 +6,7 @@ internal import KVState
 
 /// Decides when a group's leader proposes to expire records and leases. The apply rules decide
 /// which of them expire, so a wrong decision here can only delay expiry or waste an entry. See
-/// docs/internals/time.md.
+/// Sources/Base/KVBase/README.md.
 ///
 /// An expiry in a history keyspace copies its value, so it waits while the group lacks disk space.
 /// The copies bypass the log, so they are also paced by the size of the disk reserve. A burst would

@@ -4,7 +4,7 @@ internal import KVNodeContract
 internal import KVState
 
 /// Decides how fast a leader deletes a backlog of expired records. Reads already omit them, so the
-/// work can be spread out. See docs/internals/time.md.
+/// work can be spread out. See Sources/Base/KVBase/README.md.
 ///
 /// The groups of a worker that have a backlog take turns, with one slot per `slotInterval`.
 struct SweepPace: Sendable {

@@ -15,7 +15,7 @@ internal import KVState
 /// to that copy, and the core continues from the snapshot.
 ///
 /// A quarantined follower is rebuilt in the same way, while it keeps receiving entries. It declines
-/// offers until it has saved its rows. See docs/internals/divergence.md.
+/// offers until it has saved its rows. See Sources/Node/KVNodeCore/Verification/README.md.
 struct SnapshotTransfers: Sendable {
   /// The replica that sent a message, and its term.
   struct Sender {

@@ -7,7 +7,7 @@ internal import KVWire
 
 /// A leader's share in transactions across partitions. As a participant, it updates the `LockTable`
 /// and starts the requests whose keys are free. As a coordinator, it feeds the `RunDriver`. See
-/// docs/internals/two-phase-commit.md.
+/// Sources/Node/KVCPEngine/TwoPhase/README.md.
 struct GroupTransactions: Sendable {
   private(set) var driver = RunDriver()
   /// The runs with an entry in flight. Their repeated messages must not fill the reserve.

@@ -4,7 +4,7 @@ internal import KVNodeContract
 internal import KVRaft
 
 /// Divides a leader's spare disk space among a group's unapplied entries that may copy many records
-/// into a history. See docs/internals/history.md.
+/// into a history. See Sources/Storage/KVState/History/README.md.
 struct SpaceAllowances: Sendable {
   /// Has at most one element for each pending proposal.
   private var granted: [(index: LogIndex, bytes: UInt64)] = []

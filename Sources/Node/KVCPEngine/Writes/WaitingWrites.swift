@@ -4,7 +4,7 @@ internal import KVNodeContract
 internal import KVWire
 
 /// Owns every write that waits on a group's leader, and the reads that wait for such writes. Other
-/// types only decide when a wait is over. See docs/internals/waiting-writes.md.
+/// types only decide when a wait is over. See Sources/Node/KVCPEngine/Writes/README.md.
 ///
 /// The same rules apply for every `WaitReason`. A request needs one of the `WaitingPlaces`. It
 /// fails as not started shortly before its deadline, when its caller leaves, or when the term ends.

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVNodeContract
 
 /// Decides when the requests of clients start, and which ones are refused. See
-/// docs/internals/overload.md.
+/// Sources/Node/KVDriver/Admission/README.md.
 ///
 /// An event loop iteration starts a bounded amount of work. Further requests wait in lanes, which
 /// take turns after the messages of peers have been handled.

@@ -14,7 +14,7 @@ internal import KVWire
 /// loses the group's leadership. All three repeat their requests at the next leader.
 ///
 /// If a majority contradicts a replica, the result goes into the log as a verdict instead. See
-/// docs/internals/divergence.md.
+/// Sources/Node/KVNodeCore/Verification/README.md.
 struct Verifier: Sendable {
   private let interval: TimeAmount?
   /// The number of the background schedule's time slot at the last tick.

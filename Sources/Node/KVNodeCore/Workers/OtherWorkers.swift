@@ -10,7 +10,8 @@ internal import KVWatch
 internal import KVWire
 
 /// The host's side of the workers that run on other threads. It passes on their requests, inputs
-/// and log completions, and keeps their latest status. See docs/internals/workers.md.
+/// and log completions, and keeps their latest status. See
+/// Sources/Node/KVNodeCore/Workers/README.md.
 struct OtherWorkers: Sendable {
   private struct Status: Sendable {
     var summary: WorkerSummary?

@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVSaga
 
-/// The apply rules for a keyspace that a restore replaces. See docs/internals/restore.md.
+/// The apply rules for a keyspace that a restore replaces. See
+/// Sources/Client/KVBackupClient/Restores/README.md.
 enum GroupFence {
   static func set(_ fence: KeyspaceFence, in state: inout GroupState) -> CommandResult {
     guard !state.isDropped(fence.keyspace), !state.isDropped(fence.successor) else {

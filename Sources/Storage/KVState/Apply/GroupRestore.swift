@@ -18,7 +18,7 @@ struct StagedSagaRows {
   }
 }
 
-/// The apply rules of a restore. See docs/internals/restore.md.
+/// The apply rules of a restore. See Sources/Client/KVBackupClient/Restores/README.md.
 enum GroupRestore {
   static func apply(
     _ entry: RestoreEntry, wallMilliseconds: UInt64, to state: inout GroupState,

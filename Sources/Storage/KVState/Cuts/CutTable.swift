@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// The replicated state from which readers find a cut. See docs/internals/cuts.md.
+/// The replicated state from which readers find a cut. See Sources/Storage/KVState/Cuts/README.md.
 ///
 /// For each keyspace, the *mark* is the position of the last entry that wrote several keys or a
 /// committed part. The *need* for another partition is its highest vote in those commits. The mark

@@ -26,7 +26,8 @@ final class SavedView {
   var position: LogIndex { state.progress.recordVersion }
 }
 
-/// The claims and the saved views of one keyspace on one replica. See docs/internals/cuts.md.
+/// The claims and the saved views of one keyspace on one replica. See
+/// Sources/Storage/KVState/Cuts/README.md.
 ///
 /// A claim on the current state costs no view until the mark moves. While the keyspace is
 /// *contended*, that is likely, so the claim names its reader, who releases it. Otherwise it is

@@ -1,7 +1,8 @@
 package import KVBase
 package import KVCommand
 
-/// The state of one history keyspace apart from its keys. See docs/internals/history.md.
+/// The state of one history keyspace apart from its keys. See
+/// Sources/Storage/KVState/History/README.md.
 package struct HistoryHead: Hashable, Sendable {
   package private(set) var keyspace: KeyspaceID
   package let settings: HistorySettings

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 /// A group's unfinished large write: its staged parts, and the cursor of an entry that is applied
-/// in steps. See docs/internals/large-writes.md.
+/// in steps. See Sources/Storage/KVState/LargeWrites/README.md.
 ///
 /// Its rows are in the keyspace `staging`:
 ///

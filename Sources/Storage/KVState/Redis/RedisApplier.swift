@@ -2,7 +2,8 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// The apply rules of Redis databases, apart from the writes of keys. See docs/internals/redis.md.
+/// The apply rules of Redis databases, apart from the writes of keys. See
+/// Sources/FrontEnds/KVRedisCommands/README.md.
 enum RedisApplier {
   /// Must precede the commit of the entry's keys.
   static func open(_ entry: RedisEntry, in state: inout GroupState) {

@@ -4,7 +4,7 @@ internal import KVLeaderless
 package import KVSaga
 
 /// The facts about a group's sagas with which an atomic read detects that it has seen only some of
-/// a saga's locked writes. See docs/internals/atomic-reads.md.
+/// a saga's locked writes. See Sources/Node/KVCPEngine/AtomicReads/README.md.
 package struct SagaLocks: Sendable {
   package struct Lock: Sendable {
     package let keyspace: KeyspaceID

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 /// A reply that may be the only copy of a popped element. Its session keeps it until the client
-/// acknowledges it. See docs/internals/redis.md.
+/// acknowledges it. See Sources/FrontEnds/KVRedisCommands/README.md.
 struct KeptReply {
   /// The `RedisRow`s of a reply that is too large for its session.
   struct Rows: Sendable {

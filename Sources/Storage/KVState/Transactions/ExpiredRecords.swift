@@ -43,7 +43,7 @@ extension PublishedGroup {
 }
 
 /// Recognizes the records of a keyspace that have expired but are not deleted yet, because of a
-/// sweep or an absolute deadline. Reads omit them. See docs/internals/time.md.
+/// sweep or an absolute deadline. Reads omit them. See Sources/Base/KVBase/README.md.
 struct ExpiredRecords: Sendable {
   private let keyspace: KeyspaceID
   private let stateKey: StateKey

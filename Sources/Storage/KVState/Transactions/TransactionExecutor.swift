@@ -4,7 +4,7 @@ internal import KVLeaderless
 internal import KVSaga
 
 /// Runs one transaction on an overlay, for a log entry or for a read. See
-/// docs/internals/transactions.md.
+/// Sources/Storage/KVState/Transactions/README.md.
 struct TransactionExecutor<Store: StateStore> {
   typealias Overlay = RecordOverlay<Store>
 

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVCommand
 
 /// The apply rules of transactions across partitions. They run after the entry's
-/// `TwoPhaseEvaluation` has been committed. See docs/internals/two-phase-commit.md.
+/// `TwoPhaseEvaluation` has been committed. See Sources/Node/KVCPEngine/TwoPhase/README.md.
 enum TwoPhaseApplier {
   /// Creates a run, unless the entry already has its final result.
   static func begin(

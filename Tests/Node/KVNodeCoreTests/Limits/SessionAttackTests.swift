@@ -8,7 +8,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// Tests client IDs that could lock out other clients (docs/internals/client-sessions.md).
+/// Tests client IDs that could lock out other clients (Sources/Storage/KVState/Sessions/README.md).
 @Suite struct SessionAttackTests {
   private func put(_ key: Bytes, by client: ClientID, sequence: UInt64 = 1) -> Request {
     let command = Command(

@@ -8,8 +8,8 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// The rules of docs/internals/atomic-reads.md#expiry. Every message to the partition of `b` waits
-/// until the test delivers it, while the coordinator checks `a` at once.
+/// The rules of Sources/Node/KVCPEngine/AtomicReads/README.md#expiry. Every message to the
+/// partition of `b` waits until the test delivers it, while the coordinator checks `a` at once.
 @Suite struct AtomicReadExpiryTests {
   private let pair: TwoPhaseCluster
   private var cluster: TestCluster { pair.cluster }

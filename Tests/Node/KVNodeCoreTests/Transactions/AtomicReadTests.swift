@@ -10,8 +10,8 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// One fixed schedule for each rule of docs/internals/atomic-reads.md. The coordinator reads `a` on
-/// its own node, so only the messages about `b` can be held back.
+/// One fixed schedule for each rule of Sources/Node/KVCPEngine/AtomicReads/README.md. The
+/// coordinator reads `a` on its own node, so only the messages about `b` can be held back.
 @Suite struct AtomicReadTests {
   private enum Round { case first, second }
 

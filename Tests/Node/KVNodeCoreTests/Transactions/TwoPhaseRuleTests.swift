@@ -12,7 +12,7 @@ import Testing
 @testable import KVNodeCore
 @testable import KVQuorumAndSagaTests
 
-/// One fixed schedule for each rule of docs/internals/two-phase-commit.md.
+/// One fixed schedule for each rule of Sources/Node/KVCPEngine/TwoPhase/README.md.
 @Suite struct TwoPhaseRuleTests {
   private let pair: TwoPhaseCluster
   private var cluster: TestCluster { pair.cluster }

@@ -1,8 +1,12 @@
-/// Checks that the Swift names in the internals pages exist in the code.
+/// Checks that the Swift names in the internals pages and the designs exist in the code.
 enum Documents {
   /// On this page every backticked word must be declared in the sources. On the other pages only
   /// words in mixed case are checked, and tests may declare them.
   static let requestPath = "docs/internals/request-path.md"
+
+  static func isAboutCode(_ file: SourceFile) -> Bool {
+    file.isPage && (file.path.hasPrefix("docs/internals/") || file.path.hasPrefix("Sources/"))
+  }
 
   /// The page's backticked names, with their lines: `Module.Type.member`, `Type.member`,
   /// `Module.Type`, or one name.

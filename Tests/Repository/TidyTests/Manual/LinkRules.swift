@@ -14,10 +14,11 @@ enum Links {
     }
   }
 
-  /// Reports each page below `docs` that a file names by its path and that does not exist.
+  /// Reports each page that a file names by its path and that does not exist.
   static func referenceFindings(_ file: SourceFile, exists: (String) -> Bool) -> [Finding] {
-    Set(file.bytes.offsets(of: "docs/").map(file.line(at:))).sorted().flatMap { line in
-      file.text(ofLine: line).matches(of: /docs\/[a-z\/-]+\.md/).map { String($0.output) }
+    let path = /(?:Jepsen-lite|Sources|deploy|docs)\/[\w\/-]+\.md/
+    return Set(file.bytes.offsets(of: ".md").map(file.line(at:))).sorted().flatMap { line in
+      file.text(ofLine: line).matches(of: path).map { String($0.output) }
         .filter { !exists($0) }.map { file.finding(line, "\($0) does not exist") }
     }
   }

@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// The marks, needs and saved views of docs/internals/cuts.md, in partition 0.
+/// The marks, needs and saved views of Sources/Storage/KVState/Cuts/README.md, in partition 0.
 @Suite struct CutTests {
   private let replica: TransactionReplica
   private let own = PartitionID(0)
