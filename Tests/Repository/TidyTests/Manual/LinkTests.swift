@@ -17,7 +17,7 @@ import Testing
   }
 
   @Test func theIndexesLinkToEveryPage() throws {
-    let paths = ["docs/README.md", "docs/contributors.md"]
+    let paths = ["docs/README.md", "CONTRIBUTING.md"]
     let indexes = try Repository.files { paths.contains($0.path) }
     let linked = indexes.flatMap { Links.links(in: $0).map(\.path) }
     let pages = try Repository.files { $0.isPage && $0.path.hasPrefix("docs/") }
