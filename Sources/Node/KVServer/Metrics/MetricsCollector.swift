@@ -7,7 +7,7 @@ internal import KVNodeContract
 internal import KVRocks
 internal import KVTracing
 
-/// Assembles the page of metrics that docs/operating/monitoring.md describes.
+/// Assembles the page of metrics that deploy/monitoring/README.md describes.
 ///
 /// The event loop only copies its values. RocksDB's properties are read on a background thread,
 /// because they take a lock that RocksDB may hold during a sync. If either thread does not respond

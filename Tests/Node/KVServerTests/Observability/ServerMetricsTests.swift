@@ -77,7 +77,9 @@ import Testing
     let rules = try Repository.text(of: "deploy/monitoring/alerts.yml")
     let ruleTests = try Repository.text(of: "deploy/monitoring/alerts-test.yml")
     let dashboard = try Repository.text(of: "deploy/monitoring/grafana-dashboard.json")
-    let manual = try Repository.text(of: "docs/operating/monitoring.md")
+    let manual =
+      try Repository.text(of: "docs/operating/monitoring.md")
+      + Repository.text(of: "deploy/monitoring/README.md")
     _ = try JSON(parsing: dashboard.utf8)
     let tracing = try Repository.text(of: "docs/operating/tracing.md")
     #expect(
