@@ -6,7 +6,7 @@ import Testing
   private static let pagesAboutReleases = [
     "CHANGELOG.md", "Tests/Releases/", "docs/benchmarks.md", "docs/internals/adding-a-mutation.md",
     "docs/internals/cluster-version.md", "docs/operating/upgrades.md", "docs/reference/commands/",
-    "docs/operating/early-releases.md", "docs/reference/protocol.md", "docs/testing/overview.md",
+    "docs/reference/protocol.md", "docs/testing/overview.md",
   ]
 
   @Test func theTableOfGroupsIsComplete() throws {
