@@ -36,7 +36,7 @@ enum Components {
     "Page": .object(
       ["records": recordList, "next": next],
       optional: [
-        "revision": integer,
+        "revision": integer.described("With the parameter revision, the one that all pages show."),
         "more": .boolean.described("With atomic, whether the range has records beyond the limit."),
       ]),
     "Deleted": .object(
@@ -61,7 +61,8 @@ enum Components {
 
   private static let sets: Schema.Fields = [
     "SetRead": .either([.named("SetPage"), .named("SetCount"), .named("Membership")]),
-    "SetPage": .object(["members": .array(.named("Member")), "next": next]),
+    "SetPage": .object(["members": .array(.named("Member")), "next": next])
+      .described("A set that does not exist is empty."),
     "Member": .object(
       ["member": .string], optional: ["expires_at_ms": integer], binary: ["member"]),
     "SetCount": .object([
@@ -73,7 +74,12 @@ enum Components {
       ["member": .string, "present": .boolean], optional: ["expires_at_ms": integer],
       binary: ["member"]),
     "SetChanges": .object([:], optional: ["add": members, "remove": members])
-      .described("The lists have 1 to 1,024 members together, and none in common."),
+      .described(
+        """
+        The lists have 1 to 1,024 members together, and none in common. The parameter ttl applies \
+        to the added members. Each member is a separate write. If only some are confirmed, the \
+        status is 504, and the problem's detail has their number.
+        """),
     "SetChanged": .object([
       "added": integer.described("The number of added members that were absent."),
       "removed": integer.described("The number of removed members that were present."),
@@ -228,7 +234,8 @@ enum Components {
     ).described(
       "A step's operation has keyspace and key. A compensation has neither, and cannot have "
         + "if_present, if_version or a time to live."),
-    "SagaID": .object(["id": .string], optional: ["existed": .boolean]),
+    "SagaID": .object(["id": .string], optional: ["existed": .boolean])
+      .described("The field existed is true if an earlier request has started the saga."),
     "Saga": .object(
       [
         "id": .string, "name": .string,
@@ -275,10 +282,16 @@ enum Components {
 
   private static let others: Schema.Fields = [
     "Lease": .object(["lease": .string, "ttl_ms": integer]),
-    "Lock": .object(["lock": .string, "token": integer], optional: ["ttl_ms": integer]),
+    "Lock": .object(["lock": .string, "token": integer], optional: ["ttl_ms": integer])
+      .described(
+        """
+        The ttl is 10s by default. After an acquisition, ttl_ms is less than ttl to allow for \
+        clock drift. A renewal returns the whole ttl, so subtract a margin yourself.
+        """),
     "Leadership": .object(
       ["election": .string, "token": integer], optional: ["ttl_ms": integer, "value": .string],
-      binary: ["value"]),
+      binary: ["value"]
+    ).described("The fields token and ttl_ms have the same meaning as in a lock."),
     "Ticket": .object(["ticket": .string, "ttl_ms": integer]),
     "NewKeyspace": .object(
       ["name": .keyspaceName],
@@ -299,10 +312,13 @@ enum Components {
         "outcome": .choice(["rejected", "unknown"]), "detail": .string, "retryable": .boolean,
       ],
       optional: [
-        "current_version": integer, "saga_id": .string, "saga_existed": .boolean, "floor": integer,
+        "current_version": integer.described("With status 412, the record's version, or 0."),
+        "saga_id": .string, "saga_existed": .boolean,
+        "floor": integer.described("For a compacted revision, the oldest readable one."),
         "next": .string.described("With scan_expired, a token for the remaining records."),
         "failed_operation": .object(
-          ["branch": .choice(["then", "else"]), "index": integer, "key": .string], binary: ["key"]),
+          ["branch": .choice(["then", "else"]), "index": integer, "key": .string], binary: ["key"]
+        ).described("The write at which a transaction has failed. The index starts at 0."),
       ]),
   ]
 }

@@ -23,9 +23,12 @@ enum LeaseRoutes {
   private static let anchor = Parameter(
     "key", .key, isRequired: true,
     "The lease can hold this key and keys with its hash tag, or any key of a pinned keyspace.")
-  private static let lease = Parameter("lease", in: .restOfPath, .key, "The lease: NUMBER@KEY.")
+  private static let lease = Parameter(
+    "lease", in: .restOfPath, .key,
+    "The lease: NUMBER@KEY. A lease that has ended gives status 404.")
   private static let reply = Route.Reply(
-    summary: "The lease and its remaining time.", schema: .named("Lease"))
+    summary: "The lease and its remaining time. Without ttl, a new lease lasts 10s.",
+    schema: .named("Lease"))
 
   private static let grant = Route(
     "POST", "/v1/leases/{keyspace}", name: "grantLease", "Create a lease",

@@ -16,13 +16,24 @@ enum ListRoutes {
   private static let keysOnly = Parameter("keys_only", .boolean, "Omits the values.")
   private static let atomic = Parameter(
     "atomic", .boolean,
-    "Reads one snapshot of a cp keyspace: up to 128 keys, or a range of up to 1,024 records.")
+    """
+    Reads one snapshot of a cp keyspace: up to 128 keys, or a range of up to 1,024 records. A scan \
+    then has a single page, and fails for a larger range unless it has a limit.
+    """)
 
   private static let scan = Route(
     "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
     [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly, .revision, atomic]
       + Parameter.reads,
-    replies: [.init(summary: "The records in key order.", schema: .named("Page"))],
+    replies: [
+      .init(
+        summary: """
+          The records in key order. The pages together show each transaction completely or not at \
+          all, but are not a snapshot. In a keyspace of sets, each member is a record with the \
+          set's key as its key and the member as its value.
+          """,
+        schema: .named("Page"))
+    ],
     isScan: true
   ) { call in
     var query = try call.page(of: try call.range())
@@ -69,7 +80,15 @@ enum ListRoutes {
     "POST", "/v1/batch-get/{keyspace}", name: "batchGet", "Read several keys",
     [.keyspace, atomic] + Parameter.reads,
     body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
-    replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))],
+    replies: [
+      .init(
+        summary: """
+          One record for each key, in order. The response ends early once its values reach 4 MiB. \
+          Each response shows whole transactions, but a transaction can fall between two \
+          responses.
+          """,
+        schema: .named("Batch"))
+    ],
     isScan: true
   ) { call in
     let keys = try keys(call.body)

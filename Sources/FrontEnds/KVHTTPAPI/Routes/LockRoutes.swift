@@ -29,16 +29,37 @@ struct LockRoutes: Sendable {
   private static let elections = LockRoutes(
     "election", schema: "Leadership", vacancy: "has no leader")
   private static let token = Parameter(
-    "token", .integer(1...Int64.max), "The holder's fencing token. A waiter gives ticket instead.")
+    "token", .integer(1...Int64.max),
+    """
+    The holder's fencing token. A waiter gives ticket instead. Status 404 means that the lock or \
+    the leadership is lost.
+    """)
   private static let queue = Parameter(
-    "queue", .boolean, "Keeps the place in the queue after the wait, and returns its ticket.")
+    "queue", .boolean,
+    """
+    Keeps the place in the queue after the wait, and returns its ticket. Otherwise a wait that \
+    ends gives status 409.
+    """)
   /// A ticket is not a number, because as a fence it would lock out the holder.
   static let ticket = Parameter(
-    "ticket", .string, "A place in the queue, from status 202. It keeps its ttl and its value.")
+    "ticket", .string,
+    """
+    A place in the queue, from status 202. It keeps its ttl and its value, and is not a fencing \
+    token. POST renews the place and waits, PUT only renews it, and DELETE leaves the queue. \
+    Status 404 means that the place has expired, or that the versions of its partition have been \
+    raised, as in a restore. Then send DELETE and queue again, because the old place can otherwise \
+    block the lock for one ttl.
+    """)
   private static let left = Route.Reply(
     status: 204, summary: "The waiter has left the queue.", type: nil)
   private static let waiting = Route.Reply(
-    status: 202, summary: "The caller is still in the queue.", schema: .named("Ticket"))
+    status: 202,
+    summary: """
+      The caller is still in the queue. Repeat the request with the ticket, on any node and within \
+      ttl_ms. Pause between requests, because a node at its limit of waiting requests renews the \
+      place and responds at once.
+      """,
+    schema: .named("Ticket"))
 
   /// The parameter with the name. The same field of the responses repeats it.
   private let subject: Parameter
@@ -102,8 +123,10 @@ struct LockRoutes: Sendable {
       "Follow the leader of an election", [.keyspace, subject, WatchRoute.duration],
       replies: [
         .init(
-          summary: "The events leader, vacant, progress and error. The data of each is a JSON"
-            + " object.",
+          summary: """
+            The events leader, vacant, progress and error. The data of each is a JSON object. The \
+            event leader or vacant is sent at once, and after each change.
+            """,
           type: "text/event-stream", schema: .anything)
       ]
     ) { call in

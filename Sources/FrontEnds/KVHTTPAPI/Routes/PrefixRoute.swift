@@ -16,7 +16,15 @@ struct PrefixRoute: Sendable {
     "DELETE", "/v1/kv/{keyspace}", name: "deletePrefix",
     "Delete keys with a prefix, for about one second",
     [.keyspace, .prefix, all, limit, .pageToken, .writeLevel],
-    replies: [.init(summary: "Some or all keys were deleted.", schema: .named("Deleted"))],
+    replies: [
+      .init(
+        summary: """
+          Some or all keys were deleted. The deletion is not atomic, and needs the permissions to \
+          read and write. A prefix that covers locks/ or fences/ releases those locks or resets \
+          their guards. In a keyspace of sets, it removes the members of the matching sets.
+          """,
+        schema: .named("Deleted"))
+    ],
     isScan: true
   ) { call in
     let prefix = call.arguments.bytes(.prefix) ?? Bytes()

@@ -13,13 +13,20 @@ enum RecordRoutes {
   static let all = [get, put, delete, add, append]
 
   static let ifMatch = Parameter(
-    "If-Match", in: .header, "The record must have this ETag, or with '*' must exist.")
+    "If-Match", in: .header,
+    """
+    The record must have this ETag, or with '*' must exist. A write accepts only one ETag, and \
+    needs a cp keyspace for any condition.
+    """)
   static let ifNoneMatch = Parameter(
     "If-None-Match", in: .header,
     "With '*', the record must not exist. A read also accepts a list of ETags.")
   private static let context = Parameter(
     "KV-Context", in: .header,
-    "The causal context of a read, if the keyspace keeps siblings. A write replaces those values.")
+    """
+    The causal context of a read, if the keyspace keeps siblings. Every read returns it, even with \
+    status 404. A write with it replaces the values of that read, and a delete requires it.
+    """)
   private static let entityTag = Parameter(
     "ETag", in: .header, "In a cp keyspace, the record's version in quotes.")
   private static let lease = Parameter("lease", "The lease with which the record ends.")
@@ -29,7 +36,13 @@ enum RecordRoutes {
     "KV-TTL-Ms", in: .header, .integer(), "With with_ttl, the milliseconds until the expiry.")
   private static let leased = Parameter(
     "KV-Leased", in: .header, .boolean, "With with_ttl, true if the record ends with a lease.")
-  private static let delta = Parameter("delta", .integer(), "The amount to add: 1 by default.")
+  private static let delta = Parameter(
+    "delta", .integer(),
+    """
+    The amount to add: 1 by default. A sum outside the bounds gives status 409. The parameter ttl \
+    applies only if the record does not expire yet. A counter in an ap keyspace takes no bounds, \
+    ttl or Idempotency-Key.
+    """)
   private static let minimum = Parameter("minimum", .integer(), "The lowest permitted sum.")
   private static let maximum = Parameter("maximum", .integer(), "The highest permitted sum.")
 

@@ -31,7 +31,13 @@ enum SagaRoutes {
     "POST", "/v1/sagas", name: "startSaga", "Start a saga", [.wait, .idempotencyKey],
     body: .json(.named("SagaStart"), limit: APILimits.sagaBytes),
     replies: [
-      .init(summary: "The saga has ended or is stuck.", schema: .named("Saga")),
+      .init(
+        summary: """
+          The saga has ended or is stuck within the wait. Check its state, because a compensated \
+          or resolved saga is not an error. If the user may not read the saga, a start with a wait \
+          gives status 504 with the code permission_denied, and repeating it does not help.
+          """,
+        schema: .named("Saga")),
       .init(status: 202, summary: "The saga has started.", schema: .named("SagaID")),
     ]
   ) { call in

@@ -23,7 +23,9 @@ enum TaskRoutes {
   ]
 
   private static let queue = Parameter("queue", in: .path, .keyspaceName, "The queue's name.")
-  private static let token = Parameter("token", in: .path, .key, "The token of a claim.")
+  private static let token = Parameter(
+    "token", in: .path, .key,
+    "The token of a claim. After status 409, drop the task unless the error is retryable.")
   private static let step = Parameter("step", in: .path, .key, "The name of the signal's step.")
   private static let fails = Parameter(
     "fail", .boolean, "Fails the step. The body can then only have a reason.")

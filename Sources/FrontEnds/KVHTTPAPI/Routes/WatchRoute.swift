@@ -8,9 +8,15 @@ internal import KVHTTP
 enum WatchRoute {
   private static let key = Parameter("key", .key, "Watches this key instead of a range.")
   private static let initial = Parameter("initial", .boolean, "First lists the existing records.")
-  static let duration = Parameter("duration", .duration, "Ends the stream after this time.")
+  static let duration = Parameter(
+    "duration", .duration, "Ends the stream with the first event after this time.")
   private static let lastEventID = Parameter(
-    "Last-Event-ID", in: .header, "Resumes after this event. It overrides initial and revision.")
+    "Last-Event-ID", in: .header,
+    """
+    Resumes after this event. It overrides initial and revision. With this header, a node that is \
+    unavailable sends its refusal as an error event with status 200, because a browser's \
+    EventSource stops reconnecting after an error status.
+    """)
   private static let revision = Parameter(
     "revision", Parameter.revision.schema,
     "In a history keyspace, starts with the changes of this revision. 0 is the next one.")
@@ -22,8 +28,13 @@ enum WatchRoute {
     [.keyspace, key, .prefix, .from, .to, initial, revision, previous, duration, lastEventID],
     replies: [
       .init(
-        summary: "The events start, put, delete, expire, existing, listed, progress and error."
-          + " The data of each is a JSON object.",
+        summary: """
+          The events start, put, delete, expire, existing, listed, progress and error. The data of \
+          each is a JSON object, and the id is a resume token. After start, the watch includes \
+          every later write. An idle watch gets progress every few seconds, which keeps a stored \
+          id recent. An error ends the stream with a problem. After 3s without a majority, a node \
+          ends its watches and refuses new ones with the code unavailable.
+          """,
         type: "text/event-stream", schema: .anything)
     ]
   ) { call in
