@@ -116,7 +116,7 @@ enum Repository {
 
   /// The repository's text files. Each file is read once.
   static let files: [SourceFile] = {
-    var found: [String] = []
+    var found = ["examples/README.md"]
     for folder in ["Sources", "Tests", "Jepsen-lite", "deploy", "docs", ".ci"] {
       let base = root.appending(path: folder).path
       for path in FileManager.default.enumerator(atPath: base)?.compactMap({ $0 as? String }) ?? []
