@@ -157,6 +157,6 @@ def test_the_memory_limit_covers_the_documented_bounds():
         assert int(listed) == total
         assert total + 256 <= int(limit) * 1024 * share
     with_caches = int(bounds[0][0]) + 2 * 32
-    assert f"add up to {with_caches} MiB" in (ROOT / "docs/reference/limits/load.md").read_text()
+    assert f"add up to {with_caches} MiB" in (ROOT / "docs/reference/limits.md").read_text()
     resources = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["resources"]
     assert resources["requests"]["memory"] == resources["limits"]["memory"] == f"{limits[0][1]}Gi"

@@ -17,7 +17,7 @@ import Testing
   private static let partitions = 32
   /// The number of client connections to each node.
   private static let connections: UInt64 = 16
-  /// The bound from docs/reference/limits/load.md, without the part for RocksDB.
+  /// The bound from docs/reference/limits.md, without the part for RocksDB.
   private static let bound =
     RaftLimits.nodeUncommittedBytes + MemoryLimits().undurableBytes + RaftLimits.nodeTailBytes
     + MemoryLimits().heldReadBytes + StateLimits.nodeLookupBytes
