@@ -12,7 +12,7 @@ import Testing
   }
 
   @Test func pagesThatCodeNamesExist() throws {
-    let files = try Repository.files { !$0.isPage && !$0.bytes.offsets(of: "docs/").isEmpty }
+    let files = try Repository.files { !$0.isPage && !$0.bytes.offsets(of: ".md").isEmpty }
     #expect(files.flatMap { Links.referenceFindings($0, exists: exists) } == [])
   }
 

@@ -5,7 +5,7 @@ import Testing
   /// The pages and folders that may name a release or a numbered cluster version.
   private static let pagesAboutReleases = [
     "CHANGELOG.md", "Tests/Releases/", "docs/benchmarks.md", "docs/internals/adding-a-mutation.md",
-    "docs/internals/cluster-version.md", "docs/operating/upgrades.md", "docs/reference/commands/",
+    "docs/internals/cluster-version.md", "docs/operating/upgrades.md",
     "docs/reference/protocol.md", "docs/testing/overview.md",
   ]
 
