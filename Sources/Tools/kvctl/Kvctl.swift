@@ -16,25 +16,28 @@ struct Subcommand: Sendable {
 enum Kvctl {
   static let environmentPrefix = "KVCTL_"
 
-  /// The commands, grouped as the overview lists them.
+  /// The commands, grouped as the overview lists them. The rarest ones are last.
   static let topics: [(title: String, commands: [Subcommand])] = [
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
-    ("Sets (ap keyspaces)", SetCommands.all),
+    ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
+    (
+      "Cluster state",
+      [ClusterCommands.status, ClusterCommands.health, TopCommand.command, WhereCommand.command]
+    ),
     ("Transactions and expiry", [TransactionCommand.command] + LifetimeCommands.all),
-    ("Keyspaces", KeyspaceCommands.all + TransferCommands.all + [RedisImportCommand.command]),
-    ("History keyspaces", HistoryCommands.all + [EtcdImportCommand.command]),
-    ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),
+    ("Sets (ap keyspaces)", SetCommands.all),
     ("Sagas", SagaCommands.all),
     ("Tasks of sagas", TaskCommands.all),
-    ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
-    ("Load", [TopCommand.command]),
+    ("Backups", BackupCommands.all + [RestoreCommand.restore]),
+    ("Users and roles", UserCommands.all + RoleCommands.all + GrantCommands.all + AuthCommands.all),
+    ("History keyspaces", HistoryCommands.all),
+    ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", ReplicationCommands.all + MoveCommands.all + LeaderCommands.all),
-    ("Users and roles", UserCommands.all + RoleCommands.all + GrantCommands.all + AuthCommands.all),
-    ("Backups", BackupCommands.all + [RestoreCommand.restore]),
     ("Certificates", CertificateCommands.all),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
+    ("Migration from other stores", [RedisImportCommand.command, EtcdImportCommand.command]),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
   ]
   static let commands = topics.flatMap(\.commands)
