@@ -259,9 +259,7 @@ package struct NodeCore: Sendable {
   @inline(__always) private mutating func refusal(
     of request: Request, bytes: Int, from caller: Caller, now: Instant
   ) -> Failure? {
-    if case .admin = request.body,
-      let failure = OlderClients.refusal(of: request, from: caller.connection, &host)
-    {
+    if let failure = OlderClients.refusal(of: request, from: caller.connection, &host) {
       return failure
     }
     return services.refusal(of: request, bytes: bytes, from: caller, &worker, now: now)

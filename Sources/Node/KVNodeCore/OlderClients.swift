@@ -7,17 +7,51 @@ internal import KVWire
 /// Keeps the additions of cluster version 6 from clients of protocol 11, which would reject or
 /// misread them.
 enum OlderClients {
-  /// Returns the error for a backup that would lack the revocations, or the counters and sets.
-  @inline(never) static func refusal(
+  @inline(__always) static func refusal(
     of request: Request, from client: ConnectionID, _ host: inout Host
+  ) -> Failure? {
+    switch request.body {
+    case .admin: return refusal(ofCall: request, from: client, &host)
+    case .mutate(let command, _):
+      guard case .meta(let change) = command.body else { return nil }
+      return refusal(of: change, from: client, &host)
+    default: return nil
+    }
+  }
+
+  /// Returns the error for a backup that would lack the revocations, or the counters and sets.
+  @inline(never) private static func refusal(
+    ofCall request: Request, from client: ConnectionID, _ host: inout Host
   ) -> Failure? {
     guard request.method == .backup, host.newestVersion(of: client) < .sixth,
       !host.map.access.revocations.isEmpty || host.map.keyspaces.contains(where: \.isMergeable)
     else { return nil }
-    return Failure(
+    return tooOld(
+      to: "back up a cluster from which a user or node was removed, or that has a counter or set"
+        + " keyspace")
+  }
+
+  /// Returns the error for a command that names a keyspace which the client does not see. The
+  /// client could not decode the result, which has the keyspace's descriptor.
+  @inline(never) private static func refusal(
+    of change: MetaCommand, from client: ConnectionID, _ host: inout Host
+  ) -> Failure? {
+    switch change {
+    case .createKeyspace(let name, _, _), .createPinnedKeyspace(let name),
+      .createHistoryKeyspace(let name, _), .dropKeyspace(let name), .setDefaultLevel(let name, _),
+      .setSloppy(let name, _):
+      guard let settings: APSettings = host.map.keyspace(named: name)?.apSettings,
+        host.newestVersion(of: client) < settings.requiredVersion
+      else { return nil }
+      return tooOld(to: "see or change the existing \(settings.conflict.name) keyspace '\(name)'")
+    default: return nil
+    }
+  }
+
+  private static func tooOld(to action: String) -> Failure {
+    Failure(
       .unimplemented, .wrongMode, notStarted: true,
-      "this client is too old to back up a cluster from which a user or node was removed, or "
-        + "that has a counter or set keyspace: upgrade the client")
+      "this client is too old to \(action): upgrade the client")
   }
 
   /// Adapts the results of transactions. It must follow the last reply of an event loop iteration.

@@ -115,3 +115,14 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     return nil
   }
 }
+
+extension APSettings {
+  /// The first cluster version that can have a keyspace with this conflict policy.
+  package var requiredVersion: ClusterVersion { conflict.isMergeable ? .sixth : .first }
+
+  /// An error message if `version` is below `requiredVersion`, and otherwise `nil`.
+  package func problem(at version: ClusterVersion) -> String? {
+    guard version < requiredVersion else { return nil }
+    return TransactionRefusal.text(needing: requiredVersion, for: "a \(conflict.name) keyspace")
+  }
+}

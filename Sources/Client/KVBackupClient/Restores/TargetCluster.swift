@@ -236,10 +236,7 @@ struct TargetCluster: Sendable {
 extension KeyspaceDescriptor {
   /// An error message if a cluster of this version cannot have the keyspace, and otherwise `nil`.
   func problem(restoringAt version: ClusterVersion) -> String? {
-    guard isMergeable, version < .sixth else { return nil }
-    let feature: String = "the conflict policy '\(apSettings.conflict.name)'"
-    return "cannot restore keyspace '\(name)': "
-      + TransactionRefusal.text(needing: .sixth, for: feature)
+    apSettings.problem(at: version).map { "cannot restore keyspace '\(name)': \($0)" }
   }
 }
 

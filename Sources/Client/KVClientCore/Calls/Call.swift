@@ -457,7 +457,7 @@ struct Call: Sendable {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
     case .readTransaction(let transaction): transaction.requiredVersion
-    case .meta(.createKeyspace(_, _, let settings)) where settings.conflict.isMergeable: .sixth
+    case .meta(.createKeyspace(_, _, let settings)): settings.requiredVersion
     default: .oldestServed
     }
   }

@@ -185,9 +185,8 @@ enum CallRouter {
       return tooEarly(
         &call,
         text + "; until then, use \"number\" for integers, or quote the value to compare bytes")
-    case .meta:
-      return tooEarly(
-        &call, TransactionRefusal.text(needing: .sixth, for: "a counter or set keyspace"))
+    case .meta(.createKeyspace(_, _, let settings)):
+      return settings.problem(at: version).map { tooEarly(&call, $0) }
     default: break
     }
     return tooEarly(&call, TransactionRefusal.text(needing: call.requiredVersion))

@@ -9,9 +9,8 @@ enum MetaValidation {
     switch command {
     case .createPinnedKeyspace(let name), .createHistoryKeyspace(let name, _):
       return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
-    case .createKeyspace(_, _, let quorum)
-    where quorum.conflict.isMergeable && map.version < .sixth:
-      return RequestRouter.needs(.sixth)
+    case .createKeyspace(_, _, let quorum) where map.version < quorum.requiredVersion:
+      return RequestRouter.needs(quorum.requiredVersion)
     case .createKeyspace(let name, _, let quorum):
       return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)
     case .addMember(let new):

@@ -152,10 +152,8 @@ enum RestoreRoute {
     guard map.hasPartition(of: keyspace) else {
       return "a keyspace is pinned to a partition that does not exist"
     }
-    if keyspace.isMergeable, map.version < .sixth {
-      return TransactionRefusal.text(needing: .sixth, for: "a counter or set keyspace")
-    }
-    return KeyspaceDescriptor.problem(withName: keyspace.name) ?? keyspace.apSettings.problem
+    return keyspace.apSettings.problem(at: map.version)
+      ?? KeyspaceDescriptor.problem(withName: keyspace.name) ?? keyspace.apSettings.problem
   }
 
   /// Rejects a table that no series of `AccessCommand`s could have produced. Its decoder has

@@ -123,6 +123,57 @@ import Testing
     #expect(view.map.version == expected)
   }
 
+  @Test(arguments: [ConflictPolicy.counter, .set])
+  func anOlderClientNeitherSeesNorChangesAMergeableKeyspace(conflict: ConflictPolicy) throws {
+    let (cluster, _) = try TestCluster.withAPKeyspace(APSettings(conflict: conflict))
+    let leader: Int = try #require(cluster.leader(of: GroupID.meta))
+    let old = try TestConnection(cluster, at: leader, version: 11)
+    let new = try TestConnection(cluster, at: leader)
+    func names(seenBy client: TestConnection) throws -> [String] {
+      guard case .map(let view)? = try client.roundTrip(Request(.map)) else { return [] }
+      return view.map.keyspaces.map(\.name) + (view.map.staged.map { [$0.descriptor.name] } ?? [])
+    }
+    let changes: [MetaCommand] = [
+      .createKeyspace(name: "carts", mode: .cp), .createPinnedKeyspace(name: "carts"),
+      .createHistoryKeyspace(name: "carts", retentionSeconds: 60), .dropKeyspace(name: "carts"),
+      .setDefaultLevel(name: "carts", .one), .setSloppy(name: "carts", false),
+    ]
+    for change in changes {
+      let failure: Failure? = try old.roundTrip(cluster.mutation(.meta(change)))?.refusal
+      #expect(failure?.notStarted == true && failure?.code == .unimplemented, "\(change)")
+    }
+    let backup = Request(.backup(BackupRequest(attempt: 1, .hold(.meta))))
+    #expect(try old.roundTrip(backup)?.refusal?.message.contains("too old to back up") == true)
+
+    _ = try old.send(cluster.mutation(.meta(.createKeyspace(name: "plain", mode: .ap))))
+    try cluster.run(milliseconds: 200)
+    _ = try new.send(staging(conflict, in: cluster))
+    try cluster.run(milliseconds: 200)
+    #expect(try names(seenBy: old).sorted() == ["default", "plain"])
+    #expect(try names(seenBy: new).sorted() == ["carts", "default", "plain", "staged"])
+  }
+
+  /// The first step of the restore of one keyspace.
+  private func staging(_ conflict: ConflictPolicy, in cluster: TestCluster) -> Request {
+    let map: ClusterMap = cluster.nodes[0].core.map
+    let keyspace = KeyspaceDescriptor(
+      id: map.nextKeyspace, name: "staged", mode: .ap, apSettings: APSettings(conflict: conflict))
+    return Request(.restore(.entry(RestoreEntry(map.epoch, .stage(keyspace)))), group: .meta)
+  }
+
+  @Test func aNodeAcceptsNoMergeableKeyspaceBelowTheSixthVersion() throws {
+    let cluster = try held()
+    let leader: Int = try #require(cluster.leader(of: GroupID.meta))
+    for conflict in [ConflictPolicy.counter, .set] {
+      let settings = APSettings(conflict: conflict)
+      let create = cluster.mutation(.meta(.createKeyspace(name: "a", mode: .ap, quorum: settings)))
+      for request in [create, staging(conflict, in: cluster)] {
+        let failure: Failure? = try cluster.roundTrip(leader, request)?.refusal
+        #expect(failure?.message.contains("needs cluster version 6") == true)
+      }
+    }
+  }
+
   @Test func apReplicasChangeVersionAtARecordOfTheirOwnLog() throws {
     let cluster = try held(mode: .ap)
     func stored() throws -> [ClusterVersion] {
