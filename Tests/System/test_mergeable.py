@@ -157,8 +157,8 @@ def test_refusals(cluster):
     refused(kvctl, 2, "no time to live", "incr", "up", "--ttl", "1h", *likes)
     refused(kvctl, 2, "does not support put", "put", "up", 1, *likes)
     refused(kvctl, 2, "level session", "get", "up", "--session", cluster.folder / "token", *likes)
-    refused(kvctl, 2, "has no sets", "set", "add", "a", "x", *likes)
-    refused(kvctl, 2, "has no sets", "set", "ls", "a")
+    refused(kvctl, 2, "not a set keyspace", "set", "add", "a", "x", *likes)
+    refused(kvctl, 2, "not a set keyspace", "set", "ls", "a")
     refused(kvctl, 2, "zero byte", "set", "add", "6100", "78", "--hex", *carts)
     refused(kvctl, 2, "not supported", "del", "a", "--if-version", 1, *carts)
     for words in (("get", "a"), ("put", "a", "x"), ("incr", "a")):
@@ -274,7 +274,7 @@ def test_repair_and_salvage(programs, port):
         lines = run(*salvage, "--keyspace", "carts").splitlines()
         assert ("cart", "milk") in pairs([json.loads(line) for line in lines])
         code, output, errors = attempt(*salvage, "--keyspace", "likes")
-        assert code != 0 and not output and "counter" in errors, errors
+        assert code != 0 and not output and "cannot export a counter" in errors, errors
 
 
 def test_prefix_grants_on_sets(programs, port):

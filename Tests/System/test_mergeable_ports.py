@@ -155,7 +155,7 @@ def test_http_bad_input(api):
         ({}, "1 to 1024"),
         ({"add": [str(n) for n in range(1025)]}, "1 to 1024"),
         ({"add": "tea"}, "an array"),
-        ({"add": ["tea", 7]}, "member"),
+        ({"add": ["tea", 7]}, "must be a string"),
         ({"add": [{"member": "!", "member_base64": True}]}, "base64"),
         ({"add": ["tea"], "remove": ["tea"]}, "both"),
         ({"add": ["tea", "x" * 4093]}, "too long"),
@@ -173,7 +173,7 @@ def test_http_bad_input(api):
         api.refuses(f"{method} sets/carts/a?consistency=session", "level session", body)
         api.refuses(f"{method} sets/absent/a", "does not exist", body, 404)
         for keyspace in ("likes", "default"):
-            api.refuses(f"{method} sets/{keyspace}/a", "has no sets", body)
+            api.refuses(f"{method} sets/{keyspace}/a", "not a set keyspace", body)
     api.refuses("GET sets/carts/a?member=x&count=true", "cannot be used")
     api.refuses("GET sets/carts/a?token=00", "token")
     for line in ("GET kv", "PUT kv", "DELETE kv", "POST counters"):

@@ -112,11 +112,18 @@ enum APRefusals {
     bytes >= 1 << 20 ? "\(bytes >> 20) MiB" : "\(bytes >> 10) KiB"
   }
 
+  /// Concurrent increments can take `value` itself out of range. An increment that leaves it there
+  /// is refused too, because its response could not hold the result.
   static func counterOverflow(_ value: Int128, _ amount: Int64) -> Failure {
-    Failure(
-      .outOfRange, .none, notStarted: true,
-      "counter out of range: adding \(amount) to \(value) would leave the range of a signed 64-bit "
-        + "integer")
+    let range: String = "the range of a signed 64-bit integer"
+    let correction: Int128 = Int128(Int64(clamping: value)) &- value
+    let problem: String =
+      correction == 0
+      ? "adding \(amount) to \(value) would leave \(range)"
+      : "its value \(value) is outside \(range), and adding \(amount) would not bring it back; "
+        + (Int64(exactly: correction) == nil ? "" : "add \(correction) to reach that range, or ")
+        + "delete the counter"
+    return Failure(.outOfRange, .none, notStarted: true, "counter out of range: \(problem)")
   }
 
   static let valuesTooLarge = Failure(

@@ -98,7 +98,11 @@ struct Context: Sendable {
   /// a write ignores a level from these sources that only reads support.
   private func writeLevel() throws(UsageError) -> KVWire.Consistency? {
     let isFlag = settings.setting("consistency").origin == .flag
-    let level = try settings.choice("consistency", isFlag ? Levels.writes : Levels.reads)
+    let offered: [String] =
+      Kvctl.commands.first { $0.spec.name == settings.command }
+      .map { Levels.names(acceptedBy: $0.spec) } ?? []
+    let level = try settings.choice(
+      "consistency", isFlag ? Levels.writes.filter { offered.contains($0.name) } : Levels.reads)
     return level?.isReadOnly == true ? nil : level
   }
 

@@ -35,6 +35,15 @@ import Testing
       #expect(
         error?.description.hasSuffix("expected one of linearizable, quorum, one, all") == true)
     }
+    let cases: [(name: String, words: [String], levels: String)] = [
+      ("set ls", ["a", "--consistency", "linearizable"], "quorum, one, all"),
+      ("siblings", ["a", "--consistency", "session"], "quorum, one, all"),
+      ("append", ["a", "b", "--consistency", "all"], "linearizable, quorum"),
+    ]
+    for (name, words, levels) in cases {
+      let error = #expect(throws: UsageError.self) { try context(name, words).options() }
+      #expect(error?.description.hasSuffix("expected one of \(levels)") == true)
+    }
     let get = try context("get", ["a", "--consistency", "strong"])
     let error = #expect(throws: UsageError.self) { try get.options() }
     #expect(

@@ -10,7 +10,7 @@ extension Call {
     if let set: Bytes = options.set {
       guard policy == .set else {
         return
-          "keyspace '\(options.keyspace)' has no sets; create one that has with 'kvctl keyspace"
+          "keyspace '\(options.keyspace)' is not a set keyspace; create one with 'kvctl keyspace"
           + " create NAME --mode ap --conflict set'"
       }
       if let problem: String = SetRow.problem(withSet: set) { return problem }

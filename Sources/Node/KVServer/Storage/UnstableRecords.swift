@@ -91,8 +91,8 @@ package struct UnstableRecords {
     if let next = KeyOrder.successor(of: last.name.key) { from = next } else { finishPartition() }
     guard last.record.policy != .counter else {
       throw .foreign(
-        "a counter keyspace cannot be exported from a data directory, because an import would add "
-          + "the increments that other replicas have a second time")
+        "cannot export a counter keyspace from a data directory: importing it would count the "
+          + "replicated increments twice; read the counters from the running cluster instead")
     }
     return records.compactMap { keyed in
       let own = held.removeValue(forKey: keyed.name.key)

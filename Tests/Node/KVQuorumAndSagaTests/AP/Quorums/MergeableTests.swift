@@ -49,6 +49,21 @@ import Testing
     #expect(try TestCluster.values(read) == [Bytes("\(Int64.max - 1)")])
   }
 
+  @Test(arguments: [Int64.max, .min])
+  func aCounterBeyond64BitsNamesItsCorrection(limit: Int64) throws {
+    let (cluster, likes) = try TestCluster.withAPKeyspace(APSettings(conflict: .counter))
+    let sign: Int64 = limit.signum()
+    cluster.loses = { from, to, _ in from == 2 || to == 2 }
+    _ = try Self.increments([limit], cluster, likes, at: 0)
+    _ = try Self.increments([5 * sign], cluster, likes, at: 2)
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 8000)
+    let refusal = try TestCluster.failure(try Self.increments([-sign], cluster, likes, at: 0)[0])
+    #expect(refusal.notStarted && refusal.message.contains("add \(-5 * sign) to reach"))
+    let corrected: Reply = try Self.increments([-5 * sign], cluster, likes, at: 0)[0]
+    #expect(try TestCluster.receipt(corrected).result == limit)
+  }
+
   @Test func aRemovalRemovesTheAdditionsThatItsLevelFinds() throws {
     let (cluster, carts) = try TestCluster.withAPKeyspace(APSettings(conflict: .set))
     func write(_ value: Bytes?, at node: Int, _ level: Consistency) throws -> Int64? {
