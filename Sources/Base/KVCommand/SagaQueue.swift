@@ -38,9 +38,16 @@ package struct SagaQueue: Hashable, Comparable, Sendable {
 
   /// Returns the rule that the name of a task queue or of a result's field breaks, if any.
   package static func problem(withName name: String) -> String? {
-    guard KeyspaceDescriptor.problem(withName: name) != nil else { return nil }
+    guard KeyspaceDescriptor.problem(withName: name) != nil else {
+      return problem(withPathSegment: name)
+    }
     return "the name must consist of 1 to \(MapLimits.keyspaceNameBytes) letters, digits, '-', "
       + "'_' or '.'"
+  }
+
+  /// The HTTP API has queues and signals in its paths, from which clients remove dot segments.
+  package static func problem(withPathSegment name: String) -> String? {
+    name == "." || name == ".." ? "the name must not be '.' or '..'" : nil
   }
 
   /// Encoding: u8 kind, u32 keyspace, name (short string).

@@ -21,6 +21,8 @@ import Testing
   @Test(arguments: [
     ([#""task": {"queue": "q"}"#], "needs 'compensate'"),
     ([#""task": {"queue": "a b"}, "compensate": "none""#], "letters, digits"),
+    ([#""task": {"queue": "."}, "compensate": "none""#], "must not be '.'"),
+    ([#""task": {"queue": "q"}, "compensate": {"task": {"queue": ".."}}"#], "must not be '.'"),
     ([task + #", "lock": true"#], "cannot have a lock"),
     ([task + #", "timeout_ms": 2592000001"#], "30 days"),
     ([#""lock": true, "add": {"key": "a", "delta": 1}"#, task], "cannot take a lock"),
@@ -31,6 +33,13 @@ import Testing
   func anInvalidDefinitionNamesItsCause(steps: [String], expected: String) {
     let problem = #expect(throws: SagaProblem.self) { try plan(steps) }
     #expect(problem?.description.contains(expected) == true, "\(problem as Any)")
+  }
+
+  @Test(arguments: [".", "..", "..."])
+  func aSignalsNameMustSurviveInAnHTTPPath(name: String) {
+    let step = SagaOperation(OutsideStep(queue: nil), named: name, in: .default, role: .pivot)
+    let plan = SagaPlan(createdMilliseconds: 1, title: "n", steps: [step]).withStages
+    #expect((plan.problem == nil) == (name == "..."))
   }
 
   @Test func aPlanWithoutStagesHasNothingThatAnOlderNodeCannotDecode() throws {

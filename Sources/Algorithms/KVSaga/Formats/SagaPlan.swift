@@ -60,6 +60,9 @@ package struct SagaPlan: Hashable, Sendable {
     guard (1...SagaQueue.nameBytes).contains(step.name.utf8.count) else {
       return "is a signal, so its name must have 1 to \(SagaQueue.nameBytes) bytes"
     }
+    if let rule: String = SagaQueue.problem(withPathSegment: step.name) {
+      return "is a signal, so \(rule)"
+    }
     return steps[..<at].contains { $0.key == step.key && $0.isSignal }
       ? "has the name of an earlier signal" : nil
   }
