@@ -283,6 +283,17 @@ def test_bad_results_and_tokens_change_nothing(shop, worker):
     assert (shop.outcome(saga), shop.run("get", "points")) == ("completed", "7")
 
 
+def test_commands_find_a_saga_by_its_id(shop):
+    kvctl, saga = shop.cluster.kvctl, shop.start(APPROVE)
+    approve = ("saga", "signal", saga, "approve", "--result", json.dumps(ANN))
+    assert kvctl.attempt(*approve, "-k", "default")[0] == 3
+    assert kvctl.attempt("saga", "signal", saga, "other")[0] == 3
+    kvctl.run(*approve)
+    assert shop.outcome(saga) == "completed"
+    for command in ("abort", "retry", "skip", "resolve"):
+        assert [kvctl.attempt("saga", command, name)[0] for name in (saga, "absent")] == [4, 3]
+
+
 def test_permissions(programs, port):
     with Cluster(programs, port + 40, size=1, is_secure=True) as cluster:
         shop, admin = Sagas(cluster.start_all()), cluster.kvctl

@@ -313,6 +313,15 @@ extension Client {
     return try record.map { (record) throws(KVError) in try Self.saga(record) }
   }
 
+  /// Returns the keyspace of a saga's signal, or `nil` if it does not exist or cannot be read.
+  package func keyspace(ofSignal step: String, in id: String, _ options: Options) async -> String? {
+    guard case .record(let stored?, _) = await perform(.get(key: Bytes(id)), Self.core(options)),
+      let steps: [SagaOperation] = try? SagaRecord(decoding: stored.value).operations,
+      let signal: SagaOperation = steps.first(where: { $0.isSignal && $0.name == step })
+    else { return nil }
+    return try? await map(options.core()).map.keyspace(signal.keyspace)?.name
+  }
+
   package static func saga(_ record: Record) throws(KVError) -> Saga {
     do throws(WireError) {
       return Saga(try SagaRecord(decoding: record.value))

@@ -261,11 +261,20 @@ enum SagaCommands {
     ) { context in
       let id = try sagaID(context)
       let options = context.baseOptions
-      switch name {
-      case "abort": try await context.client.abortSaga(id, options: options)
-      case "retry": try await context.client.retrySaga(id, options: options)
-      case "skip": try await context.client.skipSagaStep(id, options: options)
-      default: try await context.client.resolveSaga(id, options: options)
+      do throws(KVError) {
+        switch name {
+        case "abort": try await context.client.abortSaga(id, options: options)
+        case "retry": try await context.client.retrySaga(id, options: options)
+        case "skip": try await context.client.skipSagaStep(id, options: options)
+        default: try await context.client.resolveSaga(id, options: options)
+        }
+      } catch let refusal {
+        guard refusal.kind == .aborted else { throw refusal }
+        // A saga that has ended gets the same refusal as one that does not exist.
+        do { _ = try await find(id, context) } catch let error as KVError {
+          if error.kind == .notFound { throw error }
+        }
+        throw refusal
       }
       Console.out("OK\n")
       return .ok

@@ -195,8 +195,9 @@ enum TaskCommands {
       resultFlag, Flag("fail", isSetting: false, "fail the step"), reasonFlag, Kvctl.keyspaceFlag,
     ],
     notes: [
-      "The keyspace is that of the step. A signal that arrives before its step is kept. Repeating a"
-        + " signal succeeds, but a different or late one exits with 4."
+      "A signal that arrives before its step is kept. Repeating a signal succeeds, but a different"
+        + " or late one exits with 4.",
+      "Without --keyspace, kvctl finds the step's keyspace itself if you may read the saga.",
     ]
   ) { context in
     let fails: Bool = context.settings.isOn("fail")
@@ -204,9 +205,21 @@ enum TaskCommands {
       throw UsageError("use either --result, or --fail with an optional --reason")
     }
     let report: Report = fails ? .fail(context.settings.text("reason") ?? "") : try result(context)
-    try await context.client.signal(
-      report, to: try SagaCommands.sagaID(context), step: context.positional(1) ?? "",
-      context.keyspaceOptions)
+    let id: String = try SagaCommands.sagaID(context)
+    let step: String = context.positional(1) ?? ""
+    var options: Options = context.keyspaceOptions
+    do throws(KVError) {
+      try await context.client.signal(report, to: id, step: step, options)
+    } catch {
+      // The lookup comes second, because a sender may lack the permission to read the saga.
+      guard !context.settings.isExplicit("keyspace"),
+        [.notFound, .permissionDenied].contains(error.kind),
+        let own: String = await context.client.keyspace(ofSignal: step, in: id, options),
+        own != options.keyspace
+      else { throw error }
+      options.keyspace = own
+      try await context.client.signal(report, to: id, step: step, options)
+    }
     Console.out("OK\n")
     return .ok
   }
