@@ -286,7 +286,7 @@ def test_prefix_grants_on_sets(programs, port):
         admin.run("grant", "ann", "readwrite", "carts", "--prefix", "ann/")
         cluster.wait_until(lambda: ann.run("set", "add", "ann/1", "x", "y", *carts))
         assert ann.run("set", "remove", "ann/1", "x", *carts) == "1\n"
-        refused(ann, 2, "4095 bytes together", "set", "add", "ann/1", "z", "z" * 4091, *carts)
+        refused(ann, 2, "4096 bytes together", "set", "add", "ann/1", "z", "z" * 4091, *carts)
         assert ann.run("set", "ls", "ann/1", *carts) == "y\n"
         assert ann.json("del", "ann/1", *carts)[0]["removed"] == 1
         # The key and the member together start with the prefix, but the key does not.

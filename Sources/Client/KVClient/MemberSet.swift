@@ -63,13 +63,18 @@ public struct MemberSet: Sendable {
   private func write(
     _ member: some KeyConvertible, _ mutation: KeyMutation, _ options: CallOptions
   ) async throws(KVError) -> Bool {
-    let outcome: Outcome = await client.perform(.mutate(key: row(of: member), mutation), options)
+    let outcome: Outcome = try await client.perform(
+      .mutate(key: row(of: member), mutation), options)
     guard case .stored(let receipt) = outcome else { throw KVError(outcome) }
     return receipt.result == 1
   }
 
-  private func row(of member: some KeyConvertible) -> Bytes {
-    SetRow.key(of: Bytes(member.keyBytes), in: key)
+  private func row(of member: some KeyConvertible) throws(KVError) -> Bytes {
+    let bytes = Bytes(member.keyBytes)
+    if let problem: String = SetRow.problem(withSet: key, memberBytes: bytes.count) {
+      throw KVError(.rejected, .invalidArgument, problem)
+    }
+    return SetRow.key(of: bytes, in: key)
   }
 
   /// Tests whether a member is present.
@@ -78,7 +83,7 @@ public struct MemberSet: Sendable {
   /// - Returns: Whether the member is present.
   /// - Throws: `KVError`, as described on this type.
   public func contains(_ member: some KeyConvertible) async throws(KVError) -> Bool {
-    let outcome: Outcome = await client.perform(.get(key: row(of: member)), options)
+    let outcome: Outcome = try await client.perform(.get(key: row(of: member)), options)
     guard case .values(let found, _) = outcome else { throw KVError(outcome) }
     return !found.values.isEmpty
   }

@@ -29,4 +29,13 @@ package enum ConcurrentCalls {
     }
     return (values, errors)
   }
+
+  /// Returns the error to report for a request's writes, or `nil` if none has failed. A rejection
+  /// states that the whole request had no effect, so it must not be reported if `mayHaveEffect`.
+  package static func failure<Failure>(
+    among errors: [Failure], confirmed: Int, isUnknown: (Failure) -> Bool
+  ) -> (error: Failure, mayHaveEffect: Bool)? {
+    if let unknown: Failure = errors.first(where: isUnknown) { return (unknown, true) }
+    return errors.first.map { ($0, confirmed > 0) }
+  }
 }

@@ -21,15 +21,16 @@ extension Database {
     throw StoreError(errorReply: CommandError.overflow.message)
   }
 
-  /// Writes each key separately, and counts those that have existed. Other error codes state that
-  /// the command had no effect, so a partial change is `UNKNOWN`.
+  /// Writes each key separately, and counts those that have existed. A partial change is `UNKNOWN`.
   func countFound(
     _ keys: [Bytes], _ write: @escaping @Sendable (Bytes) async throws(StoreError) -> Bool
   ) async throws(StoreError) -> Int {
     let (found, errors) = await ConcurrentCalls.run(keys, write)
-    if let error: StoreError = errors.first(where: { $0.cause == .unknownOutcome }) { throw error }
-    guard let error: StoreError = errors.first else { return found.count { $0 } }
-    guard !found.isEmpty else { throw error }
+    let failure = ConcurrentCalls.failure(among: errors, confirmed: found.count) {
+      $0.cause == .unknownOutcome
+    }
+    guard let (error, mayHaveEffect) = failure else { return found.count { $0 } }
+    guard mayHaveEffect, error.cause != .unknownOutcome else { throw error }
     throw unknownOutcome(
       "only \(found.count) of \(keys.count) writes were made; repeat the command to complete it"
         + " (\(error.message.prefix { $0 != ";" }))")

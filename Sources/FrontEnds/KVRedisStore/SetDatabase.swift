@@ -42,7 +42,8 @@ struct SetDatabase: Sendable {
   }
 
   private func check(_ set: Bytes, members: [Bytes] = []) throws(StoreError) {
-    guard let problem: String = SetRow.problem(withSet: set, members: members) else { return }
+    let longest: Int = members.map(\.count).max() ?? 0
+    guard let problem: String = SetRow.problem(withSet: set, memberBytes: longest) else { return }
     throw StoreError(.keyspace, .generic, problem)
   }
 

@@ -1,9 +1,12 @@
 package import KVBase
 package import KVCommand
+internal import KVLeaderless
 internal import KVPlacement
 
 /// The rules by which clients and nodes find the partition of a request.
 extension KeyspaceDescriptor {
+  package func routingKey(of key: Bytes) -> Bytes { apSettings.conflict.routingKey(of: key) }
+
   package func partition(of key: Bytes, partitions: Int) -> PartitionID {
     pinnedPartition ?? Ring.partition(of: routingKey(of: key), partitions: partitions)
   }

@@ -86,7 +86,8 @@ package struct BackupConverter: Sendable {
         }
         guard try APRecord(decoding: row.value).hasValue || keepsSagas else { continue }
         row.keyspace = keyspace.id
-        converted.append((PartitionID(UInt16(home(of: keyspace.routingKey(of: row.key)))), row))
+        let routed: Bytes = keyspace.apSettings.conflict.routingKey(of: row.key)
+        converted.append((PartitionID(UInt16(home(of: routed))), row))
       }
     }
     return converted

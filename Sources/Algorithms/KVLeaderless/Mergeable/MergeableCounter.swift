@@ -90,8 +90,8 @@ package struct MergeableCounter: Hashable, Sendable {
     runs.reduce(max(base.through, deletedAt)) { max($0, $1.added.through) }
   }
 
-  /// The stable time at which nothing is left of a deleted counter, or `nil` if it exists.
-  package var purgeTime: HybridTime? { exists ? nil : max(deletedAt, runs.last?.end ?? .zero) }
+  /// The stable time at which nothing is left of a counter that no longer `exists`.
+  package var purgeTime: HybridTime { max(deletedAt, runs.last?.end ?? .zero) }
 
   // MARK: Writes
 

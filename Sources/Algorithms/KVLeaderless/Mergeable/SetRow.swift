@@ -7,7 +7,7 @@ package import KVBase
 /// partition. It has no zero byte, so rows sort by set, and a range or a prefix of keys selects
 /// the rows of exactly those sets.
 package enum SetRow {
-  /// The caller must have checked `problem(withSet:)`.
+  /// The caller must have checked `problem(withSet:memberBytes:)`.
   package static func key(of member: Bytes, in set: Bytes) -> Bytes {
     var writer = ByteWriter(capacity: set.count + 1 + member.count)
     writer.append(raw: set)
@@ -25,9 +25,21 @@ package enum SetRow {
     return (row[0..<end], row[end + 1..<row.count])
   }
 
-  /// An error message if `set` cannot be the key of a set, and otherwise `nil`.
-  package static func problem(withSet set: Bytes) -> String? {
+  /// An error message if `set` cannot be the key of a set with a member of this size, and otherwise
+  /// `nil`. A request with several members checks all of them first, so bad input changes nothing.
+  package static func problem(withSet set: Bytes, memberBytes: Int = 0) -> String? {
+    guard set.count + memberBytes < Limits.keyBytes else {
+      return "key or member too long: they have \(set.count + memberBytes) bytes together (limit"
+        + " \(Limits.keyBytes - 1))"
+    }
     guard set.isEmpty || set.firstIndex(of: 0) != nil else { return nil }
     return "invalid key: the key of a set must not be empty or contain a zero byte"
+  }
+}
+
+extension ConflictPolicy {
+  /// The part of a stored key that determines its partition. All rows of a set share one.
+  package func routingKey(of key: Bytes) -> Bytes {
+    self == .set ? SetRow.parts(of: key)?.set ?? key : key
   }
 }

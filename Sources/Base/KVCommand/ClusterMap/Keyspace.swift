@@ -41,12 +41,6 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     self.apSettings = apSettings
   }
 
-  /// The part of a stored key that determines its partition. All rows of a set share one.
-  package func routingKey(of key: Bytes) -> Bytes {
-    guard apSettings.conflict == .set, let end: Int = key.firstIndex(of: 0) else { return key }
-    return key[0..<end]
-  }
-
   /// The built-in keyspace through which sagas are started and inspected, keyed by saga ID. It
   /// exists in every cluster but is not listed in the cluster map. Its name is not valid for a user
   /// keyspace.

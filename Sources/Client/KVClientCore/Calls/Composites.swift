@@ -160,18 +160,18 @@ struct Composites: Sendable {
   /// Records the results of one request of a multi-get. `positions` holds the index of each result
   /// in the caller's key list. Returns `false` if `outcome` is not a successful multi-get result.
   mutating func receive(_ outcome: Outcome, at positions: [Int32], for slot: Int32) -> Bool {
-    switch outcome {
-    case .records(let answers, let receipts):
-      guard case .gets(var all) = slots[Int(slot)].progress else { return false }
-      slots[Int(slot)].progress = .free
+    switch take(slot) {
+    case .gets(var all):
+      defer { slots[Int(slot)].progress = .gets(all) }
+      guard case .records(let answers, let receipts) = outcome else { return false }
       all.add(answers, at: positions, receipts)
-      slots[Int(slot)].progress = .gets(all)
-    case .valuesOfKeys(let answers, let receipts):
-      guard case .apGets(var all) = slots[Int(slot)].progress else { return false }
-      slots[Int(slot)].progress = .free
+    case .apGets(var all):
+      defer { slots[Int(slot)].progress = .apGets(all) }
+      guard case .valuesOfKeys(let answers, let receipts) = outcome else { return false }
       all.add(answers, at: positions, receipts)
-      slots[Int(slot)].progress = .apGets(all)
-    default: return false
+    case let other:
+      slots[Int(slot)].progress = other
+      return false
     }
     return true
   }

@@ -111,11 +111,13 @@ enum SetRoutes {
       json: .object(["added": .integer(Int64(added)), "removed": .integer(Int64(removed))]))
   }
 
-  /// A rejection states that the whole request had no effect, so a partial change is `unknown`.
   static func failure(_ errors: [KVError], confirmed: Int, of total: Int) -> KVError? {
-    guard var error: KVError = errors.first(where: { $0.outcome == .unknown }) ?? errors.first
-    else { return nil }
-    guard confirmed > 0 || error.outcome == .unknown else { return error }
+    let failure = ConcurrentCalls.failure(among: errors, confirmed: confirmed) {
+      $0.outcome == .unknown
+    }
+    guard var error: KVError = failure?.error, failure?.mayHaveEffect == true else {
+      return failure?.error
+    }
     error.outcome = .unknown
     error.message =
       "only \(confirmed) of \(total) changes are confirmed, and others may have taken effect;"
@@ -167,7 +169,7 @@ enum SetRoutes {
     guard call.arguments.bytes(.writeLevel) != "session" else {
       throw .invalid("the routes of sets do not support the level session; use quorum, one or all")
     }
-    if let problem: String = SetRow.problem(withSet: call.key, members: []) {
+    if let problem: String = SetRow.problem(withSet: call.key) {
       throw .invalid(problem)
     }
     var options: CallOptions = try call.callOptions()
@@ -176,7 +178,7 @@ enum SetRoutes {
   }
 
   private static func row(of member: Bytes, _ call: Call) throws(Problem) -> Bytes {
-    if let problem: String = SetRow.problem(withSet: call.key, members: [member]) {
+    if let problem: String = SetRow.problem(withSet: call.key, memberBytes: member.count) {
       throw .invalid(problem)
     }
     return SetRow.key(of: member, in: call.key)

@@ -262,7 +262,7 @@ struct APWrites: Sendable {
       !operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
     shared.usage.waitingWriteBytes.release(operation.requestBytes)
     siblings.cancel(number, operation.name)
-    if operation.isIncrement { builder.counters.close(operation.name) }
+    if operation.request.isIncrement { builder.counters.close(operation.name) }
     return operation
   }
 

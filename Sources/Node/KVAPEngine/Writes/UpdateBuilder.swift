@@ -27,7 +27,7 @@ struct UpdateBuilder: Sendable {
     let written = VersionedValue(version, write.value, expiry: write.request.expiry(from: start))
     switch policy {
     case .lastWriteWins: return APRecord(policy, live: [written])
-    case .counter where write.value == nil:
+    case .counter where !write.request.isIncrement:
       return APRecord((write.counter ?? MergeableCounter()).deletion(at: version.time))
     case .counter:
       let (update, value) = try counters.add(

@@ -79,7 +79,6 @@ struct WriteOperation: Sendable {
   var awaitsClocks: Bool { if case .awaitsClocks = phase { true } else { false } }
   /// Approximate memory used while the write waits for its version, in bytes.
   var requestBytes: Int { Self.requestBytes(name, value) }
-  var isIncrement: Bool { request.settings.conflict == .counter && value != nil }
   var addsSibling: Bool { Self.addsSibling(request, value) }
 
   /// Most writes are too young for any timer. It is `mutating` only to avoid a copy of the write.
@@ -266,7 +265,7 @@ struct WriteOperation: Sendable {
       "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
-    if isIncrement { counters.close(name) }
+    if request.isIncrement { counters.close(name) }
     if !stored.contains(own) { stored.prepend(own) }
     if APEngineFault.hintCountedAsCopy.isPlanted {
       for replica in hinted { stored.append(replica) }

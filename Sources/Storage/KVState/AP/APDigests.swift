@@ -114,10 +114,9 @@ struct PurgeTime: Equatable {
   /// Returns `nil` if the record is empty or has a value that never expires.
   init?(_ record: APRecord) {
     if record.policy == .counter {
-      guard !record.hasValue, let end: HybridTime = record.counter.purgeTime, end > .zero else {
-        return nil
-      }
-      time = end
+      guard !record.hasValue else { return nil }
+      time = record.counter.purgeTime
+      if time == .zero { return nil }
       return
     }
     time = record.seen.latest

@@ -147,12 +147,13 @@ enum SetCommands {
 
   /// Checks all members, so that a command with an invalid one changes nothing.
   private static func members(_ context: Context) throws -> [Bytes] {
-    let room: Int = Limits.keyBytes - 1 - (try key(context).count)
+    let set: Bytes = try key(context)
     return try context.settings.positionals.dropFirst().map {
       let member: Bytes = try context.bytes($0, "the member")
-      guard member.count > room else { return member }
-      throw UsageError(
-        "key or member too long: they have at most \(Limits.keyBytes - 1) bytes together")
+      if let problem: String = SetRow.problem(withSet: set, memberBytes: member.count) {
+        throw UsageError(problem)
+      }
+      return member
     }
   }
 
