@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// The operations on one key, indexed to determine which of two values is newer.
 ///
 /// All comparisons are conservative, in favor of the system under test: a write counts as later
@@ -142,12 +144,6 @@ extension Array {
   /// Returns the number of leading elements that satisfy `holds`, by binary search. All such
   /// elements must precede all others.
   package func countSorted(_ holds: (Element) -> Bool) -> Int {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if holds(self[middle]) { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(below: count) { !holds(self[$0]) }
   }
 }

@@ -38,8 +38,8 @@ enum CounterBounds {
       case .addReturning(_, let sum): seen = sum
       default: continue
       }
-      let must = count(ended) { $0 < step.start }
-      let may = count(started) { $0 <= end }
+      let must = ended.countSorted { $0.time < step.start }
+      let may = started.countSorted { $0.time <= end }
       var low = Int128(initial) + endedUp[must] + begunDown[may]
       var high = Int128(initial) + endedDown[must] + begunUp[may]
       if case .addReturning(let delta, _) = step.action {
@@ -68,19 +68,6 @@ enum CounterBounds {
     sums.reserveCapacity(adds.count + 1)
     for add in adds { sums.append(sums[sums.count - 1] + Int128(part(add.delta))) }
     return sums
-  }
-
-  /// Returns the number of leading adds whose time satisfies `isWithin`, by binary search.
-  private static func count(
-    _ adds: [(time: UInt64, delta: Int64, step: Int)], _ isWithin: (UInt64) -> Bool
-  ) -> Int {
-    var low = 0
-    var high = adds.count
-    while low < high {
-      let middle = (low + high) / 2
-      if isWithin(adds[middle].time) { low = middle + 1 } else { high = middle }
-    }
-    return low
   }
 
   /// Returns true if a sum observed in `part` cannot be reached from the initial value or from an

@@ -42,13 +42,13 @@ enum ScanModel {
 
     /// Returns the latest end among the operations that started at or before `time`.
     func latestEnd(begunBy time: UInt64) -> UInt64? {
-      let count = ScanModel.count(starts.count) { starts[$0].start <= time }
+      let count = starts.countSorted { $0.start <= time }
       return count == 0 ? nil : starts[count - 1].end
     }
 
     /// Among the operations that definitely took effect before `time`, returns the last to start.
     func last(endedBefore time: UInt64) -> (start: UInt64, source: Int)? {
-      let count = ScanModel.count(ends.count) { ends[$0].end < time }
+      let count = ends.countSorted { $0.end < time }
       return count == 0 ? nil : (ends[count - 1].start, ends[count - 1].source)
     }
   }
@@ -57,16 +57,6 @@ enum ScanModel {
     var name: String
     var writes = Times()
     var deletes = Times()
-  }
-
-  private static func count(_ all: Int, _ isWithin: (Int) -> Bool) -> Int {
-    var low = 0
-    var high = all
-    while low < high {
-      let middle = (low + high) / 2
-      if isWithin(middle) { low = middle + 1 } else { high = middle }
-    }
-    return low
   }
 
   static func check(_ history: [HistoryOperation]) -> Verdict {

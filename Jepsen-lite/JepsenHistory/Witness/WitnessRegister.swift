@@ -73,13 +73,7 @@ struct WitnessRegister {
   }
 
   private func firstWriter(of value: Int64) -> Int {
-    var low = 0
-    var high = writers.count
-    while low < high {
-      let middle = (low + high) / 2
-      if writers[middle].value < value { low = middle + 1 } else { high = middle }
-    }
-    return low
+    writers.countSorted { $0.value < value }
   }
 
   private struct Part {
@@ -192,13 +186,7 @@ struct WitnessRegister {
     let ends = items.compactMap(\.end).sorted()
     let starts = items.map(\.step.start).sorted()
     func countBelow(_ bound: UInt64, _ sorted: [UInt64]) -> Int {
-      var low = 0
-      var high = sorted.count
-      while low < high {
-        let middle = (low + high) / 2
-        if sorted[middle] < bound { low = middle + 1 } else { high = middle }
-      }
-      return low
+      sorted.countSorted { $0 < bound }
     }
     // Group the writes by how many of `items` ended before the write started. In each group, keep
     // the write that can take effect latest. Its `reach` is the number of `items` that started by

@@ -135,13 +135,8 @@ struct ZoneBlocks {
   func conflictingBlock(
     firstEnd first: UInt64, lastStart last: UInt64, forward: [Int32], but own: Int
   ) -> Int? {
-    var low = 0
-    var high = forward.count
-    while low < high {
-      let middle = (low + high) / 2
-      if firstEnd[Int(forward[middle])] < last { low = middle + 1 } else { high = middle }
-    }
-    for index in [low - 1, low - 2] where index >= 0 {
+    let earlier: Int = forward.countSorted { firstEnd[Int($0)] < last }
+    for index in [earlier - 1, earlier - 2] where index >= 0 {
       let block = Int(forward[index])
       if block != own && first < lastStart[block] { return block }
     }

@@ -161,12 +161,6 @@ private struct ZoneNumbers {
 
   subscript(value: Int64) -> Int32 {
     if ranks.isEmpty { return Int32(truncatingIfNeeded: value - lowest) }
-    var low = 0
-    var high = ranks.count
-    while low < high {
-      let middle = (low + high) / 2
-      if ranks[middle] < value { low = middle + 1 } else { high = middle }
-    }
-    return Int32(low)
+    return Int32(ranks.countSorted { $0 < value })
   }
 }

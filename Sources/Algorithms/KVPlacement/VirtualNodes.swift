@@ -25,13 +25,8 @@ struct VirtualNodes {
 
   /// Returns the index of the first point at or after `token`, wrapping around the ring.
   func index(at token: Token) -> Int {
-    var low = 0
-    var high = tokens.count
-    while low < high {
-      let middle = (low + high) / 2
-      if tokens[middle] < token.rawValue { low = middle + 1 } else { high = middle }
-    }
-    return low == tokens.count ? 0 : low
+    let at: Int = firstPosition(below: tokens.count) { tokens[$0] >= token.rawValue }
+    return at == tokens.count ? 0 : at
   }
 
   /// Returns the member table index of the node that owns the point.

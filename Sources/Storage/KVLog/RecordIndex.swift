@@ -114,13 +114,8 @@ extension RecordIndex.State {
 
   /// Returns the segment that contains `position`, or `nil` if that segment has been recycled.
   func segment(at position: LogPosition) -> Segment<File>? {
-    var low = 0
-    var high = segments.count
-    while low < high {
-      let middle = (low + high) / 2
-      if segments[middle].begin <= position { low = middle + 1 } else { high = middle }
-    }
-    return low > 0 ? segments[low - 1] : nil
+    let next: Int = firstPosition(below: segments.count) { segments[$0].begin > position }
+    return next > 0 ? segments[next - 1] : nil
   }
 
   mutating func retainedBytes() -> Int {

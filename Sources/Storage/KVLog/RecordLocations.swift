@@ -25,13 +25,7 @@ extension RingQueue where Element: RecordLocation {
   /// Binary search: returns the queue index of the first element for which `isBefore` is false.
   /// `isBefore` must be true for a prefix of the queue and false for the rest.
   fileprivate func slot(_ isBefore: (Element) -> Bool) -> Int {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if isBefore(self[middle]) { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(below: count) { !isBefore(self[$0]) }
   }
 
   /// Returns the queue indexes of the records at or after `position`. The range is limited to

@@ -18,13 +18,7 @@ struct GroupSlots<Value> {
     // On a node with all groups, a group's number is its position.
     let guess = Int(group.rawValue)
     if guess < index.count, index[guess].group == group { return guess }
-    var low = 0
-    var high = index.count
-    while low < high {
-      let middle = (low + high) / 2
-      if index[middle].group < group { low = middle + 1 } else { high = middle }
-    }
-    return low
+    return firstPosition(below: index.count) { index[$0].group >= group }
   }
 
   subscript(slot slot: Int) -> Value {

@@ -219,12 +219,7 @@ struct HintDelivery: Sendable {
 extension Array {
   /// Binary search in an array that is sorted by `nameOf`.
   fileprivate func element(named name: KeyName, _ nameOf: (Element) -> KeyName) -> Element? {
-    var low = 0
-    var high = count
-    while low < high {
-      let middle = (low + high) / 2
-      if nameOf(self[middle]) < name { low = middle + 1 } else { high = middle }
-    }
-    return low < count && nameOf(self[low]) == name ? self[low] : nil
+    let at: Int = firstPosition(below: count) { nameOf(self[$0]) >= name }
+    return at < count && nameOf(self[at]) == name ? self[at] : nil
   }
 }

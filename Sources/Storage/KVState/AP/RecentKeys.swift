@@ -158,12 +158,8 @@ struct RecentKeys {
       high -= width
       width *= 2
     }
-    var low = max(0, high - width)
-    while low < high {
-      let middle = (low + high) / 2
-      if slots[middle].id < id { low = middle + 1 } else { high = middle }
-    }
-    return low
+    let low: Int = max(0, high - width)
+    return low + firstPosition(below: high - low) { slots[low + $0].id >= id }
   }
 
   /// Returns the index of the bucket `id`, inserting an empty bucket if it does not exist.

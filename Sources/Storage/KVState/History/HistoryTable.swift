@@ -24,13 +24,7 @@ struct HistoryTable {
 
   /// Returns the number of entries with a lower keyspace ID.
   private func rank(of keyspace: KeyspaceID) -> Int {
-    var low = 0
-    var high = entries.count
-    while low < high {
-      let middle = (low + high) / 2
-      if entries[middle].head.keyspace < keyspace { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(below: entries.count) { entries[$0].head.keyspace >= keyspace }
   }
 
   private func position(of keyspace: KeyspaceID) -> Int? {

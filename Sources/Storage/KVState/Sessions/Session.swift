@@ -107,13 +107,7 @@ package struct Session: Sendable {
     guard !results.isEmpty, results[results.count - 1].sequence >= sequence else {
       return results.count
     }
-    var low = 0
-    var high = results.count - 1
-    while low < high {
-      let middle = (low + high) / 2
-      if results[middle].sequence < sequence { low = middle + 1 } else { high = middle }
-    }
-    return low
+    return firstPosition(below: results.count - 1) { results[$0].sequence >= sequence }
   }
 }
 

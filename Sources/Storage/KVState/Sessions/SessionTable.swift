@@ -86,13 +86,7 @@ struct SessionTable {
 
   /// Returns the index in `clients` of the first ID at or above `client`.
   func position(of client: ClientID) -> Int {
-    var low = 0
-    var high = clients.count
-    while low < high {
-      let middle = (low + high) / 2
-      if clients[middle] < client { low = middle + 1 } else { high = middle }
-    }
-    return low
+    firstPosition(below: clients.count) { clients[$0] >= client }
   }
 
   /// Returns the array index of the client's session, or `nil` if it has none.

@@ -98,24 +98,10 @@ struct OrderedMap: Sendable {
 
   /// Returns the position of the first record at or above `key`, or `nil` if there is none.
   private func find(_ key: Bytes) -> (leaf: Int, slot: Int)? {
-    var low = 0
-    var high = leaves.count
-    while low < high {
-      let middle = (low + high) / 2
-      if leaves[middle][leaves[middle].count - 1].key < key {
-        low = middle + 1
-      } else {
-        high = middle
-      }
+    let leaf: Int = firstPosition(below: leaves.count) {
+      leaves[$0][leaves[$0].count - 1].key >= key
     }
-    guard low < leaves.count else { return nil }
-    let leaf = low
-    low = 0
-    high = leaves[leaf].count
-    while low < high {
-      let middle = (low + high) / 2
-      if leaves[leaf][middle].key < key { low = middle + 1 } else { high = middle }
-    }
-    return (leaf, low)
+    guard leaf < leaves.count else { return nil }
+    return (leaf, firstPosition(below: leaves[leaf].count) { leaves[leaf][$0].key >= key })
   }
 }
