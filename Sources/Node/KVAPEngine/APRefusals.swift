@@ -116,7 +116,7 @@ enum APRefusals {
   /// is refused too, because its response could not hold the result.
   static func counterOverflow(_ value: Int128, _ amount: Int64) -> Failure {
     let range: String = "the range of a signed 64-bit integer"
-    let correction: Int128 = Int128(Int64(clamping: value)) &- value
+    let correction = Int128(Int64(clamping: value)) &- value
     let problem: String =
       correction == 0
       ? "adding \(amount) to \(value) would leave \(range)"

@@ -4,8 +4,8 @@ internal import KVClient
 internal import KVCommandLine
 internal import KVLoop
 
-/// A second `kvctl` process that stops the command of `kvctl lock` or `kvctl task work`, even if the
-/// first process has died or is paused.
+/// A second `kvctl` process that stops the command of `kvctl lock` or `kvctl task work`, even if
+/// the first process has died or is paused.
 ///
 /// It leads the command's process group and starts with all signals blocked. Its standard input
 /// carries the command's process ID, and then the times at which the lease may end. It sends
@@ -54,7 +54,7 @@ struct LockWatchdog {
   /// Ends the watchdog without signalling its group.
   func dismiss() {
     kill(group, SIGKILL)
-    while unsafe waitpid(group, nil, 0) < 0, errno == EINTR {}
+    while waitpid(group, nil, 0) < 0, errno == EINTR {}
     close(input)
   }
 
