@@ -283,6 +283,17 @@ def test_bad_results_and_tokens_change_nothing(shop, worker):
     assert (shop.outcome(saga), shop.run("get", "points")) == ("completed", "7")
 
 
+def test_commands_find_a_saga_by_its_id(shop):
+    kvctl, saga = shop.cluster.kvctl, shop.start(APPROVE)
+    approve = ("saga", "signal", saga, "approve", "--result", json.dumps(ANN))
+    assert kvctl.attempt(*approve, "-k", "default")[0] == 3
+    assert kvctl.attempt("saga", "signal", saga, "other")[0] == 3
+    kvctl.run(*approve)
+    assert shop.outcome(saga) == "completed"
+    for command in ("abort", "retry", "skip", "resolve"):
+        assert [kvctl.attempt("saga", command, name)[0] for name in (saga, "absent")] == [4, 3]
+
+
 def test_permissions(programs, port):
     with Cluster(programs, port + 40, size=1, is_secure=True) as cluster:
         shop, admin = Sagas(cluster.start_all()), cluster.kvctl
@@ -396,6 +407,14 @@ def test_work_stops_a_command_whose_claim_is_lost(shop, processes):
     assert shop.outcome(saga) == "compensated"
     seconds_until(lambda: "stopped" in processes.log.read_text(), "the end of the command")
     assert f"cancels {saga}/2\n" in processes.log.read_text()
+
+
+def test_a_command_does_not_outlive_a_killed_worker(shop, processes):
+    script = "trap 'echo stopped >&2; exit 1' TERM; sleep 120 & echo started >&2; wait"
+    shop.start(PIVOT)
+    processes.start(*work(shop, "charges"), "sh", "-c", script, ready="started")
+    processes.processes.pop().kill()
+    seconds_until(lambda: "stopped" in processes.log.read_text(), "the end of the command")
 
 
 def test_hostile_text_stays_data(shop, processes):

@@ -41,12 +41,6 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     self.apSettings = apSettings
   }
 
-  /// The part of a stored key that determines its partition. All rows of a set share one.
-  package func routingKey(of key: Bytes) -> Bytes {
-    guard apSettings.conflict == .set, let end: Int = key.firstIndex(of: 0) else { return key }
-    return key[0..<end]
-  }
-
   /// The built-in keyspace through which sagas are started and inspected, keyed by saga ID. It
   /// exists in every cluster but is not listed in the cluster map. Its name is not valid for a user
   /// keyspace.
@@ -113,5 +107,16 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
         + "'-', '_' or '.'"
     }
     return nil
+  }
+}
+
+extension APSettings {
+  /// The first cluster version that can have a keyspace with this conflict policy.
+  package var requiredVersion: ClusterVersion { conflict.isMergeable ? .sixth : .first }
+
+  /// An error message if `version` is below `requiredVersion`, and otherwise `nil`.
+  package func problem(at version: ClusterVersion) -> String? {
+    guard version < requiredVersion else { return nil }
+    return TransactionRefusal.text(needing: requiredVersion, for: "a \(conflict.name) keyspace")
   }
 }

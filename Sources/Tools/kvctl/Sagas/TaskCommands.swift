@@ -60,9 +60,8 @@ enum TaskCommands {
       "Exit code 0 completes the task, with a JSON object on standard output as its result. Exit"
         + " code 100 means that the task had no effect, and fails it. Any other end retries it. The"
         + " last line of standard output is then the reason. Write logs to standard error.",
-      "kvctl renews the claim. If the claim is lost or kvctl is interrupted, the command's process"
-        + " group gets SIGTERM, and SIGKILL after 5 s. If kvctl is killed, the command keeps"
-        + " running.",
+      "kvctl renews the claim. If the claim is lost, or kvctl is interrupted or killed, the"
+        + " command's process group gets SIGTERM, and SIGKILL after 5 s.",
     ]
   ) { context in
     let words: [String] = Array(context.settings.positionals.dropFirst())
@@ -195,8 +194,9 @@ enum TaskCommands {
       resultFlag, Flag("fail", isSetting: false, "fail the step"), reasonFlag, Kvctl.keyspaceFlag,
     ],
     notes: [
-      "The keyspace is that of the step. A signal that arrives before its step is kept. Repeating a"
-        + " signal succeeds, but a different or late one exits with 4."
+      "A signal that arrives before its step is kept. Repeating a signal succeeds, but a different"
+        + " or late one exits with 4.",
+      "Without --keyspace, kvctl finds the step's keyspace itself if you may read the saga.",
     ]
   ) { context in
     let fails: Bool = context.settings.isOn("fail")
@@ -204,9 +204,21 @@ enum TaskCommands {
       throw UsageError("use either --result, or --fail with an optional --reason")
     }
     let report: Report = fails ? .fail(context.settings.text("reason") ?? "") : try result(context)
-    try await context.client.signal(
-      report, to: try SagaCommands.sagaID(context), step: context.positional(1) ?? "",
-      context.keyspaceOptions)
+    let id: String = try SagaCommands.sagaID(context)
+    let step: String = context.positional(1) ?? ""
+    var options: Options = context.keyspaceOptions
+    do throws(KVError) {
+      try await context.client.signal(report, to: id, step: step, options)
+    } catch {
+      // The lookup comes second, because a sender may lack the permission to read the saga.
+      guard !context.settings.isExplicit("keyspace"),
+        [.notFound, .permissionDenied].contains(error.kind),
+        let own: String = await context.client.keyspace(ofSignal: step, in: id, options),
+        own != options.keyspace
+      else { throw error }
+      options.keyspace = own
+      try await context.client.signal(report, to: id, step: step, options)
+    }
     Console.out("OK\n")
     return .ok
   }
