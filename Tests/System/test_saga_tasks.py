@@ -409,14 +409,6 @@ def test_work_stops_a_command_whose_claim_is_lost(shop, processes):
     assert f"cancels {saga}/2\n" in processes.log.read_text()
 
 
-def test_a_command_does_not_outlive_a_killed_worker(shop, processes):
-    script = "trap 'echo stopped >&2; exit 1' TERM; sleep 120 & echo started >&2; wait"
-    shop.start(PIVOT)
-    processes.start(*work(shop, "charges"), "sh", "-c", script, ready="started")
-    processes.processes.pop().kill()
-    seconds_until(lambda: "stopped" in processes.log.read_text(), "the end of the command")
-
-
 def test_hostile_text_stays_data(shop, processes):
     kvctl, marker = shop.cluster.kvctl, processes.folder / "marker"
     text = f'","x":"\\ $(touch {marker}) `touch {marker}` ${{card}}\n\x1b[2Jé'

@@ -1,11 +1,9 @@
 internal import Glibc
 internal import KVBase
-internal import KVClient
-internal import KVCommandLine
 internal import KVLoop
 
-/// A second `kvctl` process that stops the command of `kvctl lock` or `kvctl task work`, even if
-/// the first process has died or is paused.
+/// A second `kvctl` process that stops the command of `kvctl lock`, even if the first process has
+/// died or is paused.
 ///
 /// It leads the command's process group and starts with all signals blocked. Its standard input
 /// carries the command's process ID, and then the times at which the lease may end. It sends
@@ -13,50 +11,11 @@ internal import KVLoop
 /// SIGKILL after that period, and never after that time.
 ///
 /// It also notices the signals that the terminal sends to the group, which `kvctl` does not get.
-struct LockWatchdog {
+enum LockWatchdog {
   /// The first argument. The others are the grace period and the first time, in nanoseconds.
-  private static let marker = "--lock-watchdog"
+  static let marker = "--lock-watchdog"
   /// A message that asks for the last SIGINT or SIGQUIT. The reply is its number, or 0.
   static let interruptQuery: UInt64 = 0
-
-  /// The watchdog's process ID, which is also the ID of the process group.
-  let group: pid_t
-  /// The socket that is connected to the watchdog's standard input.
-  let input: Int32
-
-  /// Starts a watchdog in a new process group.
-  init(grace: TimeAmount, end: Instant) throws(KVError) {
-    var ends: [Int32] = [-1, -1]
-    let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
-    var problem = unsafe socketpair(AF_UNIX, type, 0, &ends) == 0 ? 0 : errno
-    var watchdog: pid_t = 0
-    if problem == 0 {
-      let numbers = ["\(grace.nanoseconds)", "\(end.nanoseconds)"]
-      (watchdog, problem) = ChildProcess.spawn(
-        ["/proc/self/exe", Self.marker] + numbers, Console.environment, group: 0, input: ends[0],
-        isWatchdog: true)
-      close(ends[0])
-    }
-    guard problem == 0 else {
-      close(ends[1])
-      let cause = unsafe String(cString: strerror(problem))
-      throw KVError(.rejected, .internal, "cannot start the watchdog of the command: \(cause)")
-    }
-    group = watchdog
-    input = ends[1]
-  }
-
-  func send(message: UInt64) {
-    var message = message
-    _ = unsafe Glibc.send(input, &message, 8, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
-  }
-
-  /// Ends the watchdog without signalling its group.
-  func dismiss() {
-    kill(group, SIGKILL)
-    while waitpid(group, nil, 0) < 0, errno == EINTR {}
-    close(input)
-  }
 
   /// Does not return if the arguments are those of a watchdog.
   static func runIfRequested(_ arguments: [String]) {

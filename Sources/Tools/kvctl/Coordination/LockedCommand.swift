@@ -24,7 +24,9 @@ struct LockedCommand {
   private var terminal = ControllingTerminal()
   /// The time between SIGTERM and SIGKILL.
   private let grace: TimeAmount
-  private let watchdog: LockWatchdog
+  /// The watchdog's process ID, which is also the ID of the process group.
+  private let group: pid_t
+  private let watchdogInput: Int32
   /// The command's process ID, once it has started.
   private var child: pid_t?
   /// The end of the lease as the watchdog knows it.
@@ -56,7 +58,7 @@ struct LockedCommand {
       return Ending(status: problem == ENOENT ? 127 : 126)
     }
     command.child = child
-    command.watchdog.send(message: UInt64(child))
+    command.sendToWatchdog(UInt64(child))
     var ending = await command.supervise(child, lock)
     let isLost = command.killTime != nil
     if !isLost { ending.interrupt = command.queryInterrupt() }
@@ -66,12 +68,26 @@ struct LockedCommand {
   }
 
   private init(grace: TimeAmount, end: Instant) throws(KVError) {
+    var ends: [Int32] = [-1, -1]
+    let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
+    var problem = unsafe socketpair(AF_UNIX, type, 0, &ends) == 0 ? 0 : errno
+    var watchdog: pid_t = 0
+    if problem == 0 {
+      let numbers = ["\(grace.nanoseconds)", "\(end.nanoseconds)"]
+      (watchdog, problem) = ChildProcess.spawn(
+        ["/proc/self/exe", LockWatchdog.marker] + numbers, Console.environment, group: 0,
+        input: ends[0], isWatchdog: true)
+      close(ends[0])
+    }
+    guard problem == 0 else {
+      let cause = unsafe String(cString: strerror(problem))
+      throw KVError(.rejected, .internal, "cannot start the watchdog of the command: \(cause)")
+    }
     self.grace = grace
     self.end = end
-    watchdog = try LockWatchdog(grace: grace, end: end)
+    group = watchdog
+    watchdogInput = ends[1]
   }
-
-  private var group: pid_t { watchdog.group }
 
   /// Waits for the command, while it forwards signals and passes renewals to the watchdog.
   private mutating func supervise(_ child: pid_t, _ lock: Lock) async -> Ending {
@@ -87,7 +103,7 @@ struct LockedCommand {
         stop()
       } else if lock.validUntil > end {
         end = max(end, lock.validUntil)
-        watchdog.send(message: end.nanoseconds)
+        sendToWatchdog(end.nanoseconds)
       }
       if found < 0, errno == ECHILD { return Ending(status: ExitCode.other.rawValue) }
       if found == child {
@@ -132,12 +148,17 @@ struct LockedCommand {
 
   /// Waits at most 1 s, because the watchdog may have been stopped.
   private func queryInterrupt() -> Int32? {
-    watchdog.send(message: LockWatchdog.interruptQuery)
-    var reply = pollfd(fd: watchdog.input, events: Int16(POLLIN), revents: 0)
+    sendToWatchdog(LockWatchdog.interruptQuery)
+    var reply = pollfd(fd: watchdogInput, events: Int16(POLLIN), revents: 0)
     while unsafe poll(&reply, 1, 1000) < 0, errno == EINTR {}
     var number: Int32 = 0
-    _ = unsafe recv(watchdog.input, &number, 4, Int32(MSG_DONTWAIT))
+    _ = unsafe recv(watchdogInput, &number, 4, Int32(MSG_DONTWAIT))
     return number == 0 ? nil : number
+  }
+
+  private func sendToWatchdog(_ number: UInt64) {
+    var number = number
+    _ = unsafe send(watchdogInput, &number, 8, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
   }
 
   private func signalAll(_ number: Int32) {
@@ -148,7 +169,7 @@ struct LockedCommand {
   @discardableResult
   private mutating func stop() -> Bool {
     let now = SystemClock.instant()
-    if killTime == nil { close(watchdog.input) }
+    if killTime == nil { close(watchdogInput) }
     let time = killTime ?? min(end, now + grace)
     killTime = time
     // This is needed only if the watchdog has been killed or stopped.

@@ -60,8 +60,9 @@ enum TaskCommands {
       "Exit code 0 completes the task, with a JSON object on standard output as its result. Exit"
         + " code 100 means that the task had no effect, and fails it. Any other end retries it. The"
         + " last line of standard output is then the reason. Write logs to standard error.",
-      "kvctl renews the claim. If the claim is lost, or kvctl is interrupted or killed, the"
-        + " command's process group gets SIGTERM, and SIGKILL after 5 s.",
+      "kvctl renews the claim. If the claim is lost or kvctl is interrupted, the command's process"
+        + " group gets SIGTERM, and SIGKILL after 5 s. If kvctl is killed, the command keeps"
+        + " running.",
     ]
   ) { context in
     let words: [String] = Array(context.settings.positionals.dropFirst())

@@ -5,8 +5,8 @@ internal import KVCommandLine
 internal import KVJSONForms
 internal import KVSaga
 
-/// Runs the command of `kvctl task work` for one task, in a process group with a `LockWatchdog`.
-/// The task reaches it only as standard input and in variables, so no shell ever interprets it.
+/// Runs the command of `kvctl task work` for one task, in a process group of its own. The task
+/// reaches it only as standard input and in variables, so no shell ever interprets it.
 struct TaskProcess {
   /// The command could not be started.
   struct StartError: Error, CustomStringConvertible {
@@ -21,7 +21,6 @@ struct TaskProcess {
   /// The time between SIGTERM and SIGKILL.
   private static let grace: Duration = .seconds(5)
 
-  private let watchdog: LockWatchdog
   private let child: pid_t
   private let outputPipe: Int32
   private var input: (pipe: Int32, rest: ArraySlice<UInt8>)?
@@ -59,30 +58,19 @@ struct TaskProcess {
     environment["KV_TASK_KEY"] = task.key
     environment["KV_TASK_UNDOES"] = task.undoes
     var pipes: [[Int32]] = [[-1, -1], [-1, -1]]
-    let watchdog: LockWatchdog
-    do {
-      watchdog = try Self.spawning.withLock { _ in
-        try LockWatchdog(grace: TimeAmount(Self.grace), end: .distantFuture)
-      }
-    } catch {
-      throw StartError(description: "\(error)")
-    }
     let (child, problem) = Self.spawning.withLock { _ -> (pid_t, Int32) in
       for at in pipes.indices where unsafe pipe(&pipes[at]) != 0 { return (0, errno) }
       for end in pipes.joined() { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
       for end in [pipes[0][1], pipes[1][0]] { _ = fcntl(end, F_SETFL, O_NONBLOCK) }
       return ChildProcess.spawn(
-        words, environment, group: watchdog.group, input: pipes[0][0], output: pipes[1][1])
+        words, environment, group: 0, input: pipes[0][0], output: pipes[1][1])
     }
     for end in [pipes[0][0], pipes[1][1]] { close(end) }
     guard problem == 0 else {
-      watchdog.dismiss()
       for end in [pipes[0][1], pipes[1][0]] { close(end) }
       let cause = unsafe String(cString: strerror(problem))
       throw StartError(description: "cannot run '\(words[0])': \(cause)")
     }
-    watchdog.send(message: UInt64(child))
-    self.watchdog = watchdog
     self.child = child
     outputPipe = pipes[1][0]
     input = (pipes[0][1], Array((task.json.line + "\n").utf8)[...])
@@ -95,29 +83,24 @@ struct TaskProcess {
     defer {
       if let input { close(input.pipe) }
       close(outputPipe)
-      watchdog.dismiss()
     }
     while true {
       var status: Int32 = 0
       let found: pid_t = unsafe waitpid(child, &status, WNOHANG)
       transfer()
       if found != 0 {
-        if killTime != nil { signalAll(SIGKILL) }
+        if killTime != nil { kill(-child, SIGKILL) }
         return found == child ? status : SIGKILL
       }
       if Task.isCancelled, killTime == nil {
-        signalAll(SIGTERM)
-        signalAll(SIGCONT)
+        kill(-child, SIGTERM)
+        kill(-child, SIGCONT)
         killTime = .now + Self.grace
       }
-      if let killTime, .now >= killTime { signalAll(SIGKILL) }
+      if let killTime, .now >= killTime { kill(-child, SIGKILL) }
       await Signals.pause(delay)
       delay = min(delay * 2, .milliseconds(10))
     }
-  }
-
-  private func signalAll(_ number: Int32) {
-    LockWatchdog.send(number, group: watchdog.group, command: child)
   }
 
   /// Writes input and reads output without blocking.
