@@ -1,109 +1,111 @@
+internal import KVBase
+
 /// Reads a Jepsen history incrementally. The input is a sequence of EDN maps, optionally enclosed
-/// in a vector. The reader retains the parsed operations and buffers only the bytes of an
-/// incomplete map or comment.
+/// in a vector. The reader retains the parsed operations and buffers only the current form.
 struct EDNHistoryReader: FormatReader {
-  private let options: ReadingOptions
+  private struct Position {
+    var line = 1
+    var column = 1
+
+    mutating func advance(over byte: UInt8) {
+      let isLineEnd = byte == UInt8(ascii: "\n")
+      column = isLineEnd ? 1 : column + 1
+      if isLineEnd { line += 1 }
+    }
+  }
+
+  private let limits: ReadingLimits
   private var pairing: EventReader
-  private var remaining: [UInt8] = []
-  /// Line and column in the input at which `remaining` starts.
-  private var line = 1
-  private var column = 1
+  private var position = Position()
+  private var form = EDNFormBuffer()
+  /// The position of the first byte of `form`.
+  private var start = Position()
+  private var isInComment = false
   private var opening: (closing: UInt8, line: Int)?
   private var isClosed = false
+  /// For tests, which check that no byte is parsed twice.
+  private(set) var parsedBytes = 0
 
   init(_ options: ReadingOptions) {
-    self.options = options
+    limits = options.limits
     pairing = EventReader(options)
   }
 
   mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
-    remaining.append(contentsOf: chunk)
-    try advance(isLast: false)
-    guard remaining.count <= options.limits.operationBytes else {
-      throw HistoryProblem(
-        line: line, text: "an EDN form is longer than \(options.limits.operationBytes) bytes")
+    for byte in chunk {
+      if !form.bytes.isEmpty, !form.append(byte) { try parseForm() }
+      if form.bytes.isEmpty { try readBetweenForms(byte) }
+      guard form.bytes.count <= limits.operationBytes else {
+        throw HistoryProblem(
+          line: start.line,
+          text: "an EDN form is longer than \(limits.operationBytes) bytes, or lacks a closing"
+            + " bracket or quote")
+      }
+      position.advance(over: byte)
     }
   }
 
   mutating func finish() throws(HistoryProblem) -> RecordedHistory {
-    try advance(isLast: true)
+    try parseForm()
     if let opening, !isClosed {
-      throw HistoryProblem(
-        line: line, column: column,
-        text: "unexpected end of history: the bracket opened on line \(opening.line) is not closed")
+      throw problem(
+        "unexpected end of history: the bracket opened on line \(opening.line) is not closed")
     }
     return pairing.finish(.edn, layout: "EDN")
   }
 
-  private mutating func advance(isLast: Bool) throws(HistoryProblem) {
-    var cursor = EDNCursor(
-      remaining, from: 0, maximumDepth: options.limits.depth, isLast: isLast)
-    remaining = []
-    var walked = 0
-    /// Offset of the first byte that has not been consumed.
-    var kept = 0
-    do throws(ByteProblem) {
-      while let byte = try cursor.peekPastDiscarded() {
-        kept = cursor.at
-        advanceLocation(cursor.bytes, &walked, to: kept)
-        if !(try skipBracket(byte, at: kept)) {
-          try read(try cursor.form(), at: kept)
-        } else {
-          cursor.at += 1
-        }
-        kept = cursor.at
-      }
-      kept = cursor.at
-    } catch {
-      if !error.isIncomplete {
-        advanceLocation(cursor.bytes, &walked, to: error.at)
-        throw HistoryProblem(line: line, column: column, text: error.text)
-      }
+  /// Skips whitespace, comments and the brackets that enclose the whole history, or starts a form.
+  private mutating func readBetweenForms(_ byte: UInt8) throws(HistoryProblem) {
+    if isInComment || byte == UInt8(ascii: ";") {
+      isInComment = !byte.isLineBreak
+      return
     }
-    advanceLocation(cursor.bytes, &walked, to: kept)
-    remaining = kept == 0 ? cursor.bytes : Array(cursor.bytes[kept...])
-  }
-
-  /// Handles the optional brackets that enclose the whole history. Returns true if `byte` is one of
-  /// them.
-  private mutating func skipBracket(_ byte: UInt8, at position: Int) throws(ByteProblem) -> Bool {
-    if isClosed {
-      throw ByteProblem(at: position, text: "unexpected data after the end of the history")
-    }
-    if let opening, byte == opening.closing {
-      isClosed = true
-      return true
-    }
-    guard opening == nil, pairing.events == 0 else { return false }
+    if EDNParser.isSpace(byte) { return }
+    // A discarded form may follow the history.
+    if isClosed, byte != UInt8(ascii: "#") { throw problem(Self.trailingData) }
+    let mayOpen = opening == nil && pairing.events == 0
     switch byte {
-    case UInt8(ascii: "["): opening = (UInt8(ascii: "]"), line)
-    case UInt8(ascii: "("): opening = (UInt8(ascii: ")"), line)
-    default: return false
+    case opening?.closing: isClosed = true
+    case UInt8(ascii: "[") where mayOpen: opening = (UInt8(ascii: "]"), position.line)
+    case UInt8(ascii: "(") where mayOpen: opening = (UInt8(ascii: ")"), position.line)
+    default:
+      start = position
+      _ = form.append(byte)
     }
-    return true
   }
 
-  private mutating func read(_ form: EDNForm, at start: Int) throws(ByteProblem) {
-    guard case .map(let pairs) = form.untagged else {
-      throw ByteProblem(at: start, text: "expected an operation map, found \(form.text)")
+  private static let trailingData = "unexpected data after the end of the history"
+
+  private mutating func parseForm() throws(HistoryProblem) {
+    parsedBytes += form.bytes.count
+    do throws(ByteProblem) {
+      var parser = EDNParser(form.bytes, maximumDepth: limits.depth)
+      while try parser.peekPastDiscarded() != nil {
+        guard !isClosed else { throw ByteProblem(at: 0, text: Self.trailingData) }
+        try read(try parser.form())
+      }
+    } catch {
+      var place = start
+      for byte in form.bytes.prefix(error.at) { place.advance(over: byte) }
+      // A missing bracket or quote is noticed far from its cause.
+      let origin = place.line == start.line ? "" : " (the form starts on line \(start.line))"
+      throw HistoryProblem(line: place.line, column: place.column, text: error.text + origin)
+    }
+    form.removeAll()
+  }
+
+  private mutating func read(_ event: EDNForm) throws(ByteProblem) {
+    guard case .map(let pairs) = event.untagged else {
+      throw ByteProblem(at: 0, text: "expected an operation map, found \(event.text)")
     }
     do throws(EDNPairing.Problem) {
-      try pairing.add(pairs, line: line)
+      try pairing.add(pairs, line: start.line)
     } catch {
-      throw ByteProblem(at: start, text: error.text)
+      throw ByteProblem(at: 0, text: error.text)
     }
   }
 
-  /// Advances `line` and `column` over the bytes from `walked` up to `position`.
-  private mutating func advanceLocation(_ bytes: [UInt8], _ walked: inout Int, to position: Int) {
-    while walked < min(position, bytes.count) {
-      if bytes[walked] == UInt8(ascii: "\n") {
-        line += 1
-        column = 1
-      } else {
-        column += 1
-      }
-      walked += 1
-    }
+  private func problem(_ text: String) -> HistoryProblem {
+    HistoryProblem(line: position.line, column: position.column, text: text)
   }
 }

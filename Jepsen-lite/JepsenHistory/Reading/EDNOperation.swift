@@ -6,6 +6,9 @@ struct EDNOperation {
   /// The key given to all operations if the history has no keys, because it tests a single object.
   static let onlyKey = "x"
 
+  /// The text of a key escapes the text of the keys inside it, so each level can double its size.
+  private static let maximumKeyDepth = 4
+
   var kind: HistoryOperation.Kind
   /// `nil` if the event names no key.
   var key: String?
@@ -104,10 +107,15 @@ struct EDNOperation {
   }
 
   /// Converts a key, a map key or a process name to text. A collection becomes its JSON.
-  static func identifier(_ form: EDNForm) throws(Problem) -> String {
+  ///
+  /// - Parameter keyDepth: The number of keys that enclose `form`.
+  static func identifier(_ form: EDNForm, keyDepth: Int = 0) throws(Problem) -> String {
+    guard keyDepth < maximumKeyDepth else {
+      throw Problem(text: "map keys are nested more than \(maximumKeyDepth) levels deep")
+    }
     if let name = form.name { return name }
     if case .otherNumber(let text) = form.untagged { return text }
-    return try value(form).map { $0.text ?? $0.json } ?? "nil"
+    return try value(form, keyDepth: keyDepth + 1).map { $0.text ?? $0.json } ?? "nil"
   }
 
   /// Parses the steps of a transaction, such as `[[:r k nil] [:append k 1]]`. A read may omit its
@@ -161,7 +169,7 @@ struct EDNOperation {
 
   /// Converts a form to a history value. EDN `nil` becomes `nil`, or the string "nil" inside a
   /// collection. Sets and maps are sorted, so that their order in the file does not matter.
-  static func value(_ form: EDNForm) throws(Problem) -> HistoryValue? {
+  static func value(_ form: EDNForm, keyDepth: Int = 0) throws(Problem) -> HistoryValue? {
     switch form.untagged {
     case .none: return nil
     case .boolean(let value): return .text(String(value))
@@ -172,14 +180,16 @@ struct EDNOperation {
     case .sequence(let forms), .set(let forms):
       var elements: [HistoryValue] = []
       elements.reserveCapacity(forms.count)
-      for form in forms { elements.append(try value(form) ?? .text("nil")) }
-      if case .set = form.untagged { elements.sort(by: precedes) }
-      return .list(elements)
+      for form in forms { elements.append(try value(form, keyDepth: keyDepth) ?? .text("nil")) }
+      guard case .set = form.untagged else { return .list(elements) }
+      let keys = elements.map(SortKey.init)
+      return .list(keys.indices.sorted { keys[$0] < keys[$1] }.map { elements[$0] })
     case .map(let pairs):
       var fields: [HistoryValue.Field] = []
       for pair in pairs {
+        let name = try identifier(pair.key, keyDepth: keyDepth)
         fields.append(
-          HistoryValue.Field(try identifier(pair.key), try value(pair.value) ?? .text("nil")))
+          HistoryValue.Field(name, try value(pair.value, keyDepth: keyDepth) ?? .text("nil")))
       }
       guard let sorted = HistoryValue.sorted(fields) else {
         throw Problem(text: "duplicate key in map \(form.text)")
@@ -189,14 +199,19 @@ struct EDNOperation {
     }
   }
 
-  /// Orders the elements of a set: integers, then strings, then collections.
-  private static func precedes(_ one: HistoryValue, _ other: HistoryValue) -> Bool {
-    switch (one, other) {
-    case (.integer(let one), .integer(let other)): one < other
-    case (.integer, _): true
-    case (_, .integer): false
-    case (.text(let one), .text(let other)): ExactText(one) < ExactText(other)
-    default: ExactText(one.json) < ExactText(other.json)
+  /// Orders the elements of a set: integers, then strings, then collections. The key is computed
+  /// once per element, because a sort can compare one large element with all others.
+  private enum SortKey: Comparable {
+    case integer(Int64)
+    case text(ExactText)
+    case collection(json: ExactText)
+
+    init(_ value: HistoryValue) {
+      switch value {
+      case .integer(let number): self = .integer(number)
+      case .text(let text): self = .text(ExactText(text))
+      case .list, .map: self = .collection(json: ExactText(value.json))
+      }
     }
   }
 }

@@ -92,6 +92,4 @@ package struct RecordedHistory: Sendable {
 struct ByteProblem: Error {
   var at: Int
   var text: String
-  /// True if the input is only truncated, so that more bytes may resolve the error.
-  var isIncomplete = false
 }

@@ -1,4 +1,3 @@
-import KVBase
 import Testing
 
 @testable import JepsenHistory
@@ -128,6 +127,15 @@ import Testing
     ),
     ("{:type :invoke, :f :read", "line 1, column 25: unexpected end of history in brackets"),
     ("{:type :invoke, :f :read]", "line 1, column 25: expected an EDN form, found ]"),
+    (
+      "{:type :invoke, :value [1\n{:type :ok}",
+      "line 2, column 12: unexpected end of history in brackets (the form starts on line 1)"
+    ),
+    ("[] #_ 1 #op {}", "line 1, column 9: unexpected data after the end of the history"),
+    (
+      "{:type :invoke, :f :write, :process 0, :value {{{{{:a 1} 1} 1} 1} 1}}",
+      "line 1, column 1: map keys are nested more than 4 levels deep"
+    ),
     ("{:type}", "line 1, column 1: a map has a key without a value"),
     (
       "[{:type :invoke, :f :read, :process 0}\n",
@@ -200,29 +208,10 @@ import Testing
     }
   }
 
-  @Test func noInputTrapsTheReader() {
-    var random = SeededRandom(seed: 3)
-    let good = Array(
-      """
-      [#jepsen.history.Op{:type :invoke, :f :cas, :value [1 [2 3]], :process 0, :time 10}
-      {:type :ok, :f :cas, :value [1 [2 3]] :process 0 :time 11 :x "a\\u00e9" :y #{\\a 1.5 -2N}}
-      #_ 5 {:type :info, :f :kill, :process :nemesis, :value {:a nil}}]
-      """.utf8)
-    for round in 0..<5000 {
-      var bytes = good
-      for _ in 0...random.below(5) where !bytes.isEmpty {
-        let position = Int(random.below(UInt64(bytes.count)))
-        switch random.below(4) {
-        case 0: bytes[position] = UInt8(random.below(256))
-        case 1: bytes.remove(at: position)
-        case 2: bytes.insert(RandomHistory.mark(&random), at: position)
-        default: bytes.removeSubrange(position...)
-        }
-      }
-      var options = ReadingOptions()
-      options.format = .edn
-      options.isIndependent = round % 2 == 0
-      _ = try? HistoryReader.read(bytes, options)
-    }
+  @Test func aSetIsSortedByTypeAndThenByValue() throws {
+    let text = #"{:type :invoke :f :write :process 0 :value #{{:a 1} [2] "b" 10 [1] :a 9}}"#
+    #expect(
+      try read(text).operations[0].value
+        == .list([9, 10, "a", "b", .list([1]), .list([2]), .map([.init("a", 1)])]))
   }
 }

@@ -1,26 +1,20 @@
 internal import KVBase
 
-/// Parses EDN forms from a byte buffer. Malformed input throws a `ByteProblem` and never traps. If
-/// the buffer ends within a form and more input may follow, the problem has `isIncomplete` set.
-struct EDNCursor {
-  let bytes: [UInt8]
-  var at: Int
-  let maximumDepth: Int
-  /// True if `bytes` is the last chunk of the input.
-  let isLast: Bool
+/// Parses EDN forms from a byte buffer. Malformed input throws a `ByteProblem` and never traps.
+struct EDNParser {
+  private let bytes: [UInt8]
+  private var at = 0
+  private let maximumDepth: Int
 
-  init(_ bytes: [UInt8], from start: Int, maximumDepth: Int, isLast: Bool) {
-    precondition(start <= bytes.count, "start offset \(start) exceeds buffer size \(bytes.count)")
+  init(_ bytes: [UInt8], maximumDepth: Int) {
     self.bytes = bytes
-    self.at = start
     self.maximumDepth = maximumDepth
-    self.isLast = isLast
   }
 
-  private static func isSpace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == UInt8(ascii: ",") }
+  static func isSpace(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == UInt8(ascii: ",") }
 
   /// Returns whether `byte` terminates a symbol, a keyword or a number.
-  private static func isDelimiter(_ byte: UInt8) -> Bool {
+  static func isDelimiter(_ byte: UInt8) -> Bool {
     if isSpace(byte) { return true }
     switch byte {
     case UInt8(ascii: "("), UInt8(ascii: ")"), UInt8(ascii: "["), UInt8(ascii: "]"),
@@ -31,17 +25,10 @@ struct EDNCursor {
   }
 
   /// Skips whitespace and comments and returns the next byte, or `nil` at the end of the buffer.
-  mutating func peek() -> UInt8? {
+  private mutating func peek() -> UInt8? {
     while at < bytes.count {
       if bytes[at] == UInt8(ascii: ";") {
-        let start = at
-        while at < bytes.count, bytes[at] != 0x0A, bytes[at] != 0x0D { at += 1 }
-        if at == bytes.count && !isLast {
-          // The comment continues in the next chunk of input. Rewind to its `;`, so that the rest
-          // is not mistaken for data.
-          at = start
-          return nil
-        }
+        while at < bytes.count, !bytes[at].isLineBreak { at += 1 }
       } else if Self.isSpace(bytes[at]) {
         at += 1
       } else {
@@ -52,7 +39,7 @@ struct EDNCursor {
   }
 
   private func unexpectedEnd(_ what: String) -> ByteProblem {
-    ByteProblem(at: at, text: "unexpected end of history in \(what)", isIncomplete: !isLast)
+    ByteProblem(at: at, text: "unexpected end of history in \(what)")
   }
 
   /// Parses the next form, skipping any discarded forms (`#_`) before it.
@@ -146,7 +133,6 @@ struct EDNCursor {
   private mutating func token() throws(ByteProblem) -> String {
     let start = at
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
-    guard at < bytes.count || isLast else { throw unexpectedEnd("a token") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
       throw ByteProblem(at: start, text: "a token is not valid UTF-8")
     }
@@ -187,7 +173,6 @@ struct EDNCursor {
     let start = at
     at += 1
     while at < bytes.count, !Self.isDelimiter(bytes[at]) { at += 1 }
-    guard at < bytes.count || isLast else { throw unexpectedEnd("a character") }
     guard let text = String(validating: bytes[start..<at], as: UTF8.self) else {
       throw ByteProblem(at: start, text: "a character is not valid UTF-8")
     }
@@ -197,23 +182,19 @@ struct EDNCursor {
   private mutating func string() throws(ByteProblem) -> String {
     at += 1
     let start = at
-    var escaped: [UInt8]?
+    var content: [UInt8] = []
     while at < bytes.count {
       let byte = bytes[at]
       switch byte {
       case UInt8(ascii: "\""):
-        let content = escaped.map { $0[...] } ?? bytes[start..<at]
         at += 1
         guard let text = String(validating: content, as: UTF8.self) else {
           throw ByteProblem(at: start, text: "a string is not valid UTF-8")
         }
         return text
-      case UInt8(ascii: "\\"):
-        var text = escaped ?? Array(bytes[start..<at])
-        text.append(contentsOf: try escape())
-        escaped = text
+      case UInt8(ascii: "\\"): content += try escape()
       default:
-        escaped?.append(byte)
+        content.append(byte)
         at += 1
       }
     }
@@ -256,7 +237,7 @@ struct EDNCursor {
     var code: UInt32 = 0
     for _ in 0..<4 {
       guard at < bytes.count else { throw unexpectedEnd("a string") }
-      guard let digit = JSONCursor.hexDigit(bytes[at]) else {
+      guard let digit = Encodings.hexDigit(bytes[at]) else {
         throw ByteProblem(at: at, text: "a Unicode escape needs four hexadecimal digits")
       }
       code = code << 4 | UInt32(digit)
