@@ -1,6 +1,7 @@
 internal import KVCommandLine
 
-/// Tokenizer for one line of a schedule, or one command of `jepsen-lite stage`. It ignores case.
+/// Tokenizer for one line of a schedule, one command of `jepsen-lite stage`, or a flag that names
+/// nodes. It ignores case, and whitespace around punctuation.
 struct ScheduleTokenizer {
   private var words: ArraySlice<Substring>
 
@@ -8,7 +9,12 @@ struct ScheduleTokenizer {
     // No token contains `#`, so it starts a comment even without a space. The colon becomes a
     // separate token, so that `10s:` parses like `10 s :`.
     let spaced = line.prefix { $0 != "#" }.lowercased().replacing(":", with: " : ")
-    words = spaced.split(whereSeparator: \.isWhitespace)[...]
+    var text = spaced.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+    // A list such as `n1, n2 / n3` or `n1 -> n2` is one token. `>` comes first to complete `- >`.
+    for mark in [">", "->", ",", "/"] {
+      text = text.replacing(" " + mark, with: mark).replacing(mark + " ", with: mark)
+    }
+    words = text.split(separator: " ")[...]
   }
 
   var isEmpty: Bool { words.isEmpty }
@@ -57,7 +63,7 @@ struct ScheduleTokenizer {
     return bytes
   }
 
-  /// Parses a time such as `10 s`, `1.5s` or `1m30s`, and rounds it to milliseconds.
+  /// Parses a time such as `10 s`, `1.5s` or `1 min 30 s`, and rounds it to milliseconds.
   mutating func time() throws(FaultSchedule.Problem) -> Int {
     let (text, milliseconds) = try duration()
     _ = skip(":")
@@ -86,19 +92,28 @@ struct ScheduleTokenizer {
     return try milliseconds(1...60_000)
   }
 
-  /// Consumes a duration with an optional sign. The unit is required and may be a separate word.
+  /// Consumes a duration with an optional sign. Each sign, number and unit may be a separate word.
   /// `milliseconds` is `nil` if the text is not a duration.
   private mutating func duration() throws(FaultSchedule.Problem) -> (
     text: String, milliseconds: Double?
   ) {
-    var parts = [try word("a time")]
-    if !parts[0].contains(where: \.isLetter) { parts.append(try word("a time unit")) }
-    var joined = parts.joined()[...]
-    let sign = joined.hasPrefix("-") || joined.hasPrefix("+") ? joined.removeFirst() : "+"
-    let hasUnit = parts.count == 1 || parts[1].allSatisfy(\.isLetter)
-    let duration = hasUnit ? Measure.duration(String(joined)) : nil
+    var last = try word("a time")
+    var text = String(last)
+    while true {
+      let hasUnit = last.contains(where: \.isLetter) && last.last?.isNumber == false
+      let milliseconds = hasUnit ? Self.milliseconds(in: text) : nil
+      let continues = hasUnit ? milliseconds != nil && next?.first?.isNumber == true : next != ":"
+      guard continues else { return (text, milliseconds) }
+      last = try word("a time unit")
+      text += " " + last
+    }
+  }
+
+  private static func milliseconds(in text: String) -> Double? {
+    var unsigned = text[...]
+    let sign = text.hasPrefix("-") || text.hasPrefix("+") ? unsigned.removeFirst() : "+"
     // Rounding to microseconds removes floating-point error.
-    let milliseconds = duration.map { ($0 / .microseconds(1)).rounded() / 1000 }
-    return (parts.joined(separator: " "), milliseconds.map { sign == "-" ? -$0 : $0 })
+    let size = Measure.duration(String(unsigned)).map { ($0 / .microseconds(1)).rounded() / 1000 }
+    return size.map { sign == "-" ? -$0 : $0 }
   }
 }

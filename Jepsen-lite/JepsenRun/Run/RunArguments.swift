@@ -110,7 +110,9 @@ struct RunArguments: Hashable, Sendable {
     replacesRun = settings.isOn("force")
     hasLocalClients = settings.isOn("local-clients")
     do throws(FaultSchedule.Problem) {
-      if let text = settings.text("groups") { groups = try NetworkPartition.groups(text[...]) }
+      if let text = settings.text("groups") {
+        groups = try NetworkPartition.groups(ScheduleTokenizer(text).remaining[...])
+      }
     } catch {
       throw UsageError("--groups: \(error.text)")
     }
@@ -155,9 +157,9 @@ struct RunArguments: Hashable, Sendable {
   mutating func partition(_ text: String, milliseconds: Int) throws(UsageError) -> [[Int]] {
     var sides: [[Int]]
     do throws(FaultSchedule.Problem) {
+      let list = ScheduleTokenizer(text).remaining[...]
       sides =
-        text.contains("/")
-        ? try NetworkPartition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
+        list.contains("/") ? try NetworkPartition.groups(list) : [try NodeChoice.nodes(list)]
     } catch {
       throw UsageError("--partition: \(error.text)")
     }

@@ -85,7 +85,7 @@ import Testing
     ("at 5 s: kill n1 for 5 s now", "unexpected text"),
     ("at 5 s: throttle many for 5 s", "not a whole number"),
     ("at 5 s: clock n1 for 5 s", "clock n1 by 5000 ms for 5 s"),
-    ("at 5 kg: cut n1 for 5 s", "'5 kg'"),
+    ("at 5 kg: cut n1 for 5 s", "'5 kg'"), ("at 5 s: cut n1 for 5 s.", "invalid time '5 s.'"),
   ])
   func errorsInAScheduleAreReported(_ text: String, _ what: String) {
     let problem = #expect(throws: FaultSchedule.Problem.self) { try FaultSchedule.parse(text) }
