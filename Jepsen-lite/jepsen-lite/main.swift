@@ -11,19 +11,22 @@ Console.reserveClosedStreams()
 let usage = """
   usage: jepsen-lite COMMAND [options]; see jepsen-lite COMMAND --help for details
 
+  Everyday commands:
     run         test real nodes under faults and check what the clients observed
     compare     compare cp and ap keyspaces under the same faults
     stage       start a local cluster and inject faults interactively
+    check       check a recorded history
     replay      repeat the faults of a run, or shrink them to a minimal set
     judge       repeat the checks of a recorded run
-    check       check a recorded history
+    --version   print the version
+
+  Commands for contributors:
+    crash       run scenarios with kills, shutdowns, wiped disks and bad input
     sim         run the nodes' production code in a deterministic simulation
-    self-test   verify that the checks catch the planted faults
     moves       simulate a crash of each node at each step of a replica move
     gossip      simulate gossip convergence with up to thousands of nodes
+    self-test   verify that the checks catch the planted faults
     bench       measure the speed of the checkers
-    crash       run scenarios with kills, shutdowns, wiped disks and bad input
-    --version   print the version
   """
 
 let remaining = Array(Console.arguments.dropFirst())
