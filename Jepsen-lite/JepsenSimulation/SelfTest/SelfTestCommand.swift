@@ -31,7 +31,10 @@ package enum SelfTestCommand: HarnessCommand {
       Flag(
         "tries", value: "N", default: "3", "maximum attempts to catch a fault on real processes"),
       Flag("seeds", value: "N", default: "400", "maximum simulated seeds per fault and profile"),
-      Flag("limit", value: "N", default: "120", "stop retrying a fault's test after N seconds"),
+      Flag(
+        "limit", value: "N", default: "120",
+        "stop retrying a fault's test after N seconds, and stop a simulated control that has made "
+          + "no progress for that long"),
       Flag("no-controls", "skip the control runs"),
       Flag("markdown", "print the result table as Markdown"),
       Flag("out", value: "DIR", "save the output of each run, and self-test.md, in DIR"),

@@ -77,10 +77,21 @@ struct SelfTestRunner: Sendable {
     // A run on real processes has a known duration, so let it finish even after the deadline.
     let timeout = way.isSimulation ? deadline - .now : .seconds(3 * arguments.seconds + 120)
     var ended = await child.waitForExit(within: timeout)
+    // A simulated control must finish all its seeds, however slow the profile or the machine is.
+    // It reports its progress, so it is stopped only if it has been silent for the whole limit.
+    var printedBytes = 0
+    while ended == nil, plant == nil, way.isSimulation {
+      let bytes = Scratch.read(output).utf8.count
+      guard bytes > printedBytes else { break }
+      printedBytes = bytes
+      ended = await child.waitForExit(within: .seconds(arguments.limit))
+    }
     if ended == nil {
       child.send(SIGTERM)
       ended = await child.waitForExit(within: .seconds(30))
       await child.terminate()
+      // Report the timeout instead of the signal that it has caused.
+      if ended == .signal(SIGTERM) { ended = nil }
     }
     let printed = SelfTestOutput(text: Scratch.read(output), backend: way, isPlanted: plant != nil)
     return printed.finding(ended)
