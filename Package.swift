@@ -129,7 +129,7 @@ let package = Package(
 
     // IDs, bytes, time, limits, log entries.
     library("KVBase", in: .base, ["CXXHash"]),
-    // Decoding of text files, and escaping of text for display.
+    // Decoding of text files with `iconv`, and escaping of text for display.
     library("KVText", in: .base, []),
     // Latency histograms and the Prometheus text format.
     library("KVMetrics", in: .base, []),
@@ -191,7 +191,7 @@ let package = Package(
     // The files of a backup, the validity of its cut and the merge of ap replicas.
     library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
     // TLS contexts and sessions, SHA-256, secure random numbers.
-    library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
+    library("KVTLS", in: .network, ["KVBase", "KVText", "COpenSSL"]),
     // The blocking HTTP client of trace exports, object stores and imports.
     library("KVCurl", in: .network, ["KVBase", "CCurl"]),
     // Event loop, connections, timers, threads.
@@ -238,6 +238,8 @@ let package = Package(
     library("KVJSONForms", in: .presentation, ["KVCommandLine"]),
     // The dashboard page and the JSON of `/v1/status`.
     library("KVDashboard", in: .tools, ["KVJSONForms", "KVClusterReports"]),
+    // The readers of an import's formats: JSON, tables and `.env` files.
+    library("KVImport", in: .tools, ["KVCommandLine"]),
     // Copies an etcd cluster through its JSON gateway.
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "KVCurl"]),
     // Runs `KVBackupClient` with a real client, clock and terminal.
@@ -268,7 +270,7 @@ let package = Package(
       "kvctl",
       [
         "KVJSONForms", "KVClusterReports", "KVRestore", "KVArchive", "KVCertificates",
-        "KVEtcdImport", "KVRESP",
+        "KVImport", "KVEtcdImport", "KVRESP",
       ]),
     // The load generator.
     tool("kvbench", ["KVClient", "KVCommandLine"]),
@@ -317,7 +319,7 @@ let package = Package(
 
     .executableTarget(
       name: "wire-fuzz",
-      dependencies: ["KVDriver", "KVRedis", "KVEtcdWire"],
+      dependencies: ["KVDriver", "KVRedis", "KVEtcdWire", "KVImport", "JepsenHistory"],
       path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
@@ -352,7 +354,7 @@ let package = Package(
         "kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation",
       ]),
     tests("KVBaseTests", in: .base, ["KVBase"]),
-    tests("KVTextTests", in: .base, ["KVText"]),
+    tests("KVTextTests", in: .base, ["KVBase", "KVText"]),
     tests("KVMetricsTests", in: .base, ["KVMetrics"]),
     tests("KVCommandTests", in: .base, ["KVCommand"]),
     tests("KVRaftTests", in: .algorithms, ["KVRaft", "GoldenBytes"], exclude: ["Transcripts"]),
@@ -372,6 +374,7 @@ let package = Package(
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .presentation, ["KVCommandLine"]),
     tests("KVClusterReportsTests", in: .presentation, ["KVClusterReports"]),
+    tests("KVImportTests", in: .tools, ["KVImport"]),
     tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),

@@ -56,6 +56,7 @@ struct CheckArguments: Sendable {
     leaseSeconds = settings.has("lease") ? try duration("lease") : nil
     isOverdraftAllowed = !settings.isOn("no-overdraft")
     readingOptions.format = try settings.choice("format")
+    readingOptions.encoding = settings.text("encoding")
     readingOptions.failedCas = try settings.choice("failed-cas")
     readingOptions.isIndependent = settings.isOn("independent")
   }
@@ -76,7 +77,9 @@ struct CheckArguments: Sendable {
   /// because the witness may lack the operations from which the model was inferred.
   func command(checking witness: String, as model: CheckModel) -> String {
     let path = witness.hasPrefix("-") ? "./" + witness : witness
-    let omitted: Set = ["witness", "html", "model", "format", "independent", "failed-cas"]
+    let omitted: Set = [
+      "witness", "html", "model", "format", "encoding", "independent", "failed-cas",
+    ]
     return settings.command(again: [path], omitting: omitted) + " --model=\(model.rawValue)"
   }
 }

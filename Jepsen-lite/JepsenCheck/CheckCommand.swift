@@ -47,6 +47,9 @@ package enum CheckCommand: HarnessCommand {
         "json (kvstore's operations or Jepsen's events, as lines or as an array) or edn (default: "
           + "detected from the first bytes)"
       ),
+      Flag(
+        "encoding", value: "NAME",
+        "encoding of a file without a byte-order mark, such as windows-1252 (default: UTF-8)"),
       Flag("independent", "Jepsen's events only: every value is a [key value] vector"),
       Flag(
         "lease", value: "DURATION",

@@ -29,8 +29,13 @@ package enum CheckInput {
     } catch {
       if error.line == 0 { throw UsageError("cannot read \(name(file)): \(error.text)") }
       let advice =
-        options.format == nil && error.line == 1 && error.column == 1
-        ? ", or specify the format with --format" : ""
+        if error.text.hasSuffix("not valid UTF-8") {
+          ", or name the file's encoding with --encoding"
+        } else if options.format == nil, error.line == 1, error.column == 1 {
+          ", or specify the format with --format"
+        } else {
+          ""
+        }
       let remedy = error.text.contains("pass --") ? "otherwise fix that line" : "fix that line"
       throw UsageError(
         "invalid history in \(name(file)): \(error.description.escaped); \(remedy)\(advice)")

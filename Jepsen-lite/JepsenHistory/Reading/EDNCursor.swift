@@ -256,7 +256,7 @@ struct EDNCursor {
     var code: UInt32 = 0
     for _ in 0..<4 {
       guard at < bytes.count else { throw unexpectedEnd("a string") }
-      guard let digit = JSONCursor.hexDigit(bytes[at]) else {
+      guard let digit = Encodings.hexDigit(bytes[at]) else {
         throw ByteProblem(at: at, text: "a Unicode escape needs four hexadecimal digits")
       }
       code = code << 4 | UInt32(digit)

@@ -11,7 +11,7 @@ internal import KVText
 /// A reader must not be used after it has thrown an error.
 package struct HistoryReader {
   private let options: ReadingOptions
-  private var decoder = TextDecoder()
+  private var decoder: TextDecoder?
   /// Input buffered until the format can be detected.
   private var undecided: [UInt8] = []
   private var reader: (any FormatReader)?
@@ -43,7 +43,8 @@ package struct HistoryReader {
   private mutating func forward(_ chunk: [UInt8], isLast: Bool) throws(HistoryProblem) {
     var text: [UInt8]
     do throws(TextError) {
-      text = try decoder.decode(chunk, isLast: isLast)
+      if decoder == nil { decoder = try TextDecoder(encoding: options.encoding) }
+      text = try decoder?.decode(chunk, isLast: isLast) ?? []
     } catch {
       throw HistoryProblem(line: 0, text: error.description)
     }
@@ -84,10 +85,8 @@ package struct HistoryReader {
       ? next != UInt8(ascii: "\"") && next != UInt8(ascii: "}")
       : start.first.map { "#[(;".utf8.contains($0) } ?? false
     if isEDN, options.format == nil { return EDNHistoryReader(options) }
-    if isArray || isObject && gap.contains(UInt8(ascii: "\n")) {
-      return JSONSequenceReader(options)
-    }
-    return JSONHistoryReader(options)
+    let spansLines = isArray || isObject && gap.contains(UInt8(ascii: "\n"))
+    return JSONHistoryReader(options, hasLines: !spansLines)
   }
 }
 

@@ -1,70 +1,55 @@
 internal import KVBase
 
-/// Reads a history with one JSON object per line incrementally. The reader retains the parsed
-/// operations and buffers only the bytes of an incomplete line.
+/// Reads a JSON history incrementally. It has one object per line, or objects that may span lines
+/// and be enclosed in one array. The reader retains the parsed operations, but not their text.
 struct JSONHistoryReader: FormatReader {
-  private let options: ReadingOptions
+  private let limits: ReadingLimits
   private var records: JSONRecords
-  /// The bytes of the incomplete last line.
-  private var partial: [UInt8] = []
-  /// Number of bytes of `partial` already searched for a newline.
-  private var searched = 0
-  private var line = 0
+  private var splitter: JSONSplitter
 
-  init(_ options: ReadingOptions) {
-    self.options = options
+  init(_ options: ReadingOptions, hasLines: Bool) {
+    limits = options.limits
     records = JSONRecords(options)
+    splitter = JSONSplitter(hasLines ? .lines : .document, maximumBytes: limits.operationBytes)
   }
 
-  mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
-    partial.append(contentsOf: chunk)
-    let bytes = partial
-    // Move the buffer out of `partial`. The incomplete last line is put back below.
-    partial = []
-    var start = 0
-    var next = searched
-    while next < bytes.count {
-      guard bytes[next] == UInt8(ascii: "\n") else {
-        next += 1
-        continue
-      }
-      try read(bytes, start, next)
-      start = next + 1
-      next = start
-    }
-    guard bytes.count - start <= options.limits.operationBytes else {
-      throw tooLong(line + 1)
-    }
-    searched = bytes.count - start
-    partial = start == 0 ? bytes : Array(bytes[start...])
-  }
+  private var hasLines: Bool { splitter.layout == .lines }
+
+  mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) { try read(chunk, isLast: false) }
 
   mutating func finish() throws(HistoryProblem) -> RecordedHistory {
-    let bytes = partial
-    partial = []
-    searched = 0
-    if !bytes.isEmpty { try read(bytes, 0, bytes.count) }
-    return records.finish(layout: "JSON lines")
+    try read([], isLast: true)
+    return records.finish(
+      layout: hasLines ? "JSON lines" : splitter.hasArray ? "a JSON array" : "JSON")
   }
 
-  private mutating func read(
-    _ bytes: [UInt8], _ start: Int, _ end: Int
-  ) throws(HistoryProblem) {
-    line += 1
-    guard end - start <= options.limits.operationBytes else { throw tooLong(line) }
-    var cursor = JSONCursor(
-      bytes, from: start, to: end, maximumDepth: options.limits.depth)
-    guard cursor.peek() != nil else { return }
-    do throws(JSONError) {
-      try records.read(&cursor, line: line)
-    } catch {
-      throw HistoryProblem(
-        line: line, column: error.offset.map { $0 - start + 1 }, text: error.text)
+  private mutating func read(_ chunk: [UInt8], isLast: Bool) throws(HistoryProblem) {
+    splitter.add(chunk, isLast: isLast)
+    while let piece = try nextPiece() {
+      guard !piece.isOversized else {
+        let what = hasLines ? "a line" : "a JSON object"
+        throw HistoryProblem(
+          line: piece.line, text: "\(what) is longer than \(limits.operationBytes) bytes")
+      }
+      var cursor = JSONCursor(
+        piece.buffer, from: piece.range.lowerBound, to: piece.range.upperBound,
+        maximumDepth: limits.depth)
+      do throws(JSONError) {
+        try records.read(&cursor, line: piece.line)
+      } catch {
+        let position = error.offset.map(piece.position(of:))
+        throw HistoryProblem(
+          line: position?.line ?? piece.line,
+          column: position?.column ?? (hasLines ? nil : piece.column), text: error.text)
+      }
     }
   }
 
-  private func tooLong(_ line: Int) -> HistoryProblem {
-    HistoryProblem(
-      line: line, text: "a line is longer than \(options.limits.operationBytes) bytes")
+  private mutating func nextPiece() throws(HistoryProblem) -> JSONSplitter.Piece? {
+    do {
+      return try splitter.next()
+    } catch {
+      throw HistoryProblem(line: error.line, column: error.column, text: error.description)
+    }
   }
 }

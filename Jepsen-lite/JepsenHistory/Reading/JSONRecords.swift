@@ -59,26 +59,26 @@ extension JSONCursor {
     var pairs: [EDNPair] = []
     try object { (cursor) throws(JSONError) in
       let name = try cursor.name()
-      pairs.append(EDNPair(key: .string(name), value: try cursor.form()))
+      pairs.append(EDNPair(key: .string(name), value: try cursor.tree()))
     }
     return pairs
   }
+}
 
-  private mutating func form() throws(JSONError) -> EDNForm {
-    switch peek() {
-    case UInt8(ascii: "\""): return .string(try string("a string"))
-    case UInt8(ascii: "{"): return .map(try pairs())
-    case UInt8(ascii: "["):
-      var elements: [EDNForm] = []
-      try array { (cursor) throws(JSONError) in elements.append(try cursor.form()) }
-      return .sequence(elements)
-    case _ where isAtNumber():
-      let range = try number().bytes
-      let text = String(decoding: bytes[range], as: UTF8.self)
-      return Int64(text).map(EDNForm.integer) ?? .otherNumber(text)
-    case let first:
-      try skipValue()
-      return first == UInt8(ascii: "n") ? .none : .boolean(first == UInt8(ascii: "t"))
+extension EDNForm: JSONTree {
+  init(_ node: JSONNode<EDNForm>, at _: Int, line _: Int) {
+    switch node {
+    case .null: self = .none
+    case .bool(let flag): self = .boolean(flag)
+    case .integer(let number): self = .integer(number)
+    case .otherNumber(let text): self = .otherNumber(text)
+    case .text(let text): self = .string(text)
+    case .array(let elements): self = .sequence(elements)
+    case .object(let pairs): self = .map(pairs)
     }
+  }
+
+  static func member(_ name: String, line _: Int, _ value: EDNForm) -> EDNPair {
+    EDNPair(key: .string(name), value: value)
   }
 }

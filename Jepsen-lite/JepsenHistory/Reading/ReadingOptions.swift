@@ -24,6 +24,8 @@ package struct ReadingOptions: Sendable {
   package var failedCas: FailedCas?
   /// Whether the value of every Jepsen event is a `[key value]` vector.
   package var isIndependent = false
+  /// The encoding of a file without a byte-order mark. The default is UTF-8.
+  package var encoding: String?
   package var limits = ReadingLimits()
 
   package init() {}

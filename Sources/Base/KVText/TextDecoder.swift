@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// Input that is not text in a supported encoding, or a line that is malformed.
 package struct TextError: Error, Hashable, Sendable, CustomStringConvertible {
   package var description: String
@@ -6,39 +8,47 @@ package struct TextError: Error, Hashable, Sendable, CustomStringConvertible {
 
 /// Converts a text file to UTF-8, one chunk at a time. Every text input passes through this type.
 ///
-/// It removes a byte-order mark and converts UTF-16, which PowerShell and spreadsheets write. UTF-8
-/// passes through unchanged and is not validated, so that a reader of records can reject one record
-/// and continue. `text(of:)` validates a whole file.
+/// A byte-order mark names the encoding. Without one, the caller's encoding applies, or UTF-8.
+/// UTF-8 is not validated, so that a reader of records can reject one record and continue.
+/// `text(of:)` validates a whole file.
 package struct TextDecoder: Sendable {
-  private enum Encoding: Sendable {
-    case utf8
-    case utf16(isBigEndian: Bool)
-  }
+  private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
+  private static let encodings: [(mark: [UInt8], name: String)] = [
+    (mark, "UTF-8"), ([0xFF, 0xFE, 0, 0], "UTF-32LE"), ([0, 0, 0xFE, 0xFF], "UTF-32BE"),
+    ([0xFF, 0xFE], "UTF-16LE"), ([0xFE, 0xFF], "UTF-16BE"),
+  ]
+  private static let lineFeed = UInt8(ascii: "\n")
+  private static let carriageReturn = UInt8(ascii: "\r")
 
-  private var encoding: Encoding?
-  /// The first bytes of the input while the encoding is unknown, or an incomplete UTF-16 character.
-  private var pending: [UInt8] = []
+  private var encoding: String?
+  private var hasFlag: Bool = false
+  /// `nil` for UTF-8.
+  private var converter: Converter?
+  /// The first bytes, until there are enough for any mark.
+  private var start: [UInt8]? = []
+  /// The bytes at the end of the previous chunk that may start a mark.
+  private var partialMark: [UInt8] = []
+  private var previous: UInt8 = lineFeed
 
   package init() {}
 
+  /// For a command with a flag for the encoding. `encoding` is one of the names of `iconv`.
+  package init(encoding: String?) throws(TextError) {
+    self.encoding = encoding
+    hasFlag = true
+    converter = try Converter(from: encoding)
+  }
+
   /// Returns the UTF-8 bytes of the next chunk. `isLast` marks the end of the input.
-  ///
-  /// An unpaired UTF-16 surrogate becomes the byte 0xFF, which is never valid in UTF-8. It
-  /// therefore fails where any other invalid text would.
   package mutating func decode(_ chunk: [UInt8], isLast: Bool) throws(TextError) -> [UInt8] {
-    var bytes = pending.isEmpty ? chunk : pending + chunk
-    pending = []
-    if encoding == nil {
-      guard bytes.count >= 4 || isLast else {
-        pending = bytes
-        return []
-      }
-      let (detected, markBytes) = try Self.detect(bytes)
-      encoding = detected
-      if markBytes > 0 { bytes.removeFirst(markBytes) }
+    var bytes = chunk
+    if let earlier = start {
+      if !earlier.isEmpty { bytes = earlier + chunk }
+      start = bytes.count < 4 && !isLast ? bytes : nil
+      guard start == nil else { return [] }
+      try chooseEncoding(bytes)
     }
-    guard case .utf16(let isBigEndian)? = encoding else { return bytes }
-    return convert(bytes, isBigEndian: isBigEndian, isLast: isLast)
+    return withoutMarks(try converter?.convert(bytes, isLast: isLast) ?? bytes, isLast: isLast)
   }
 
   /// Decodes a whole file. Every line ending (CRLF, CR or LF) becomes LF.
@@ -58,55 +68,112 @@ package struct TextDecoder: Sendable {
     throw TextError("line \(valid.count + 1) is not valid UTF-8; save the file as UTF-8")
   }
 
-  private static let lineFeed = UInt8(ascii: "\n")
-  private static let carriageReturn = UInt8(ascii: "\r")
-
-  private static func detect(_ bytes: [UInt8]) throws(TextError) -> (Encoding, markBytes: Int) {
-    if bytes.starts(with: [0xFF, 0xFE, 0, 0]) || bytes.starts(with: [0, 0, 0xFE, 0xFF]) {
-      throw TextError("the encoding UTF-32 is not supported; save the file as UTF-8")
-    }
-    if bytes.starts(with: [0x1F, 0x8B]) {
+  private mutating func chooseEncoding(_ bytes: [UInt8]) throws(TextError) {
+    if let marked = Self.encodings.first(where: { bytes.starts(with: $0.mark) }) {
+      converter = try Converter(from: marked.name)
+    } else if bytes.starts(with: [0x1F, 0x8B]) {
       throw TextError("the file is compressed with gzip; decompress it first")
-    }
-    if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return (.utf8, 3) }
-    if bytes.starts(with: [0xFF, 0xFE]) { return (.utf16(isBigEndian: false), 2) }
-    if bytes.starts(with: [0xFE, 0xFF]) { return (.utf16(isBigEndian: true), 2) }
-    // Without a mark, two ASCII characters in UTF-16 are recognizable by their zero bytes.
-    switch bytes.prefix(4).map({ $0 == 0 }) {
-    case [false, true, false, true]: return (.utf16(isBigEndian: false), 0)
-    case [true, false, true, false]: return (.utf16(isBigEndian: true), 0)
-    default: return (.utf8, 0)
+    } else if encoding == nil, bytes.count > 1, (bytes[0] == 0) != (bytes[1] == 0) {
+      throw TextError(
+        "the text starts with a zero byte, like UTF-16 without a byte-order mark; "
+          + (hasFlag ? "use --encoding UTF-16LE or UTF-16BE" : "save the file as UTF-8"))
     }
   }
 
-  private mutating func convert(_ bytes: [UInt8], isBigEndian: Bool, isLast: Bool) -> [UInt8] {
-    func unit(_ at: Int) -> UInt32 {
-      let first = UInt32(bytes[at])
-      let second = UInt32(bytes[at + 1])
-      return isBigEndian ? first << 8 | second : second << 8 | first
-    }
-    var out: [UInt8] = []
-    out.reserveCapacity(bytes.count / 2)
-    var at = 0
-    while at + 2 <= bytes.count {
-      var value = unit(at)
-      if (0xD800..<0xDC00).contains(value) {
-        guard at + 4 <= bytes.count else { break }
-        if (0xDC00..<0xE000).contains(unit(at + 2)) {
-          at += 2
-          value = 0x10000 + (value - 0xD800) << 10 + (unit(at) - 0xDC00)
-        }
-      }
-      at += 2
-      if value < 0x80 {
-        out.append(UInt8(value))
-      } else if let scalar = Unicode.Scalar(value) {
-        out += scalar.utf8
-      } else {
-        out.append(0xFF)
+  /// Removes a mark at the start of any line, because joined files have one each.
+  private mutating func withoutMarks(_ text: [UInt8], isLast: Bool) -> [UInt8] {
+    var bytes = partialMark.isEmpty ? text : partialMark + text
+    partialMark = []
+    var kept: [UInt8] = []
+    var from = 0
+    var next = 0
+    while let at = Self.firstIndex(of: Self.mark[0], in: bytes, from: next) {
+      next = at + 1
+      let before = at == from ? kept.last ?? previous : bytes[at - 1]
+      guard before == Self.lineFeed || before == Self.carriageReturn else { continue }
+      if bytes[at...].starts(with: Self.mark) {
+        kept += bytes[from..<at]
+        from = at + Self.mark.count
+      } else if !isLast, Self.mark.starts(with: bytes[at...]) {
+        partialMark = Array(bytes[at...])
+        bytes.removeLast(partialMark.count)
       }
     }
-    if !isLast { pending = Array(bytes[at...]) } else if at < bytes.count { out.append(0xFF) }
-    return out
+    if from > 0 { bytes = kept + bytes[from...] }
+    previous = bytes.last ?? previous
+    return bytes
+  }
+
+  private static func firstIndex(of byte: UInt8, in bytes: [UInt8], from start: Int) -> Int? {
+    unsafe bytes.withUnsafeBytes { all in
+      guard start < all.count, let base = all.baseAddress,
+        let found = unsafe memchr(base + start, Int32(byte), all.count - start)
+      else { return nil }
+      return unsafe UnsafeRawPointer(found) - base
+    }
+  }
+}
+
+/// One conversion by `iconv`. Only the decoder that has created it may use it.
+@safe private final class Converter: @unchecked Sendable {
+  private static let outputBytes = 16 << 10
+
+  private let encoding: String
+  private let handle: iconv_t
+  /// An incomplete character, or the input from an invalid one.
+  private var pending: [UInt8] = []
+  private var convertedCount = 0
+
+  /// Returns `nil` if no conversion is needed.
+  init?(from encoding: String?) throws(TextError) {
+    guard let encoding, !["UTF-8", "UTF8"].contains(encoding.uppercased()) else { return nil }
+    // An empty name would select the encoding of the locale.
+    guard !encoding.isEmpty, let opened = unsafe iconv_open("UTF-8", encoding),
+      Int(bitPattern: opened) != -1
+    else {
+      throw TextError(
+        "the encoding '\(encoding.escaped)' is not available; 'iconv -l' lists the encodings")
+    }
+    self.encoding = encoding
+    unsafe handle = opened
+  }
+
+  deinit { unsafe iconv_close(handle) }
+
+  /// Before the last chunk, it returns the text before an invalid character, and throws in the next
+  /// call. The size of the chunks then does not change how much of the input is read.
+  func convert(_ chunk: [UInt8], isLast: Bool) throws(TextError) -> [UInt8] {
+    pending += chunk
+    var text: [UInt8] = []
+    var status: Int32
+    repeat { status = step(isFlush: false, into: &text) } while status == E2BIG
+    guard status == 0 || !isLast && (status == EINVAL || !text.isEmpty) else {
+      throw TextError(
+        "the text is not valid \(encoding.escaped) at byte \(convertedCount + 1); check its"
+          + " encoding, and whether it is complete")
+    }
+    // Some encodings hold a letter back until they know that no accent follows.
+    if isLast { _ = step(isFlush: true, into: &text) }
+    return text
+  }
+
+  /// Returns 0 or the error number: `E2BIG` if the output is full, `EINVAL` if the input ends
+  /// inside a character, and `EILSEQ` at an invalid character.
+  private func step(isFlush: Bool, into text: inout [UInt8]) -> Int32 {
+    var output = [UInt8](repeating: 0, count: Self.outputBytes + pending.count)
+    var inputLeft = pending.count
+    var outputLeft = output.count
+    let status: Int32 = unsafe pending.withUnsafeMutableBytes { input in
+      unsafe output.withUnsafeMutableBytes { output in
+        guard isFlush || input.count > 0 else { return 0 }
+        var from = unsafe isFlush ? nil : input.baseAddress?.assumingMemoryBound(to: CChar.self)
+        var to = unsafe output.baseAddress?.assumingMemoryBound(to: CChar.self)
+        return unsafe iconv(handle, &from, &inputLeft, &to, &outputLeft) == -1 ? errno : 0
+      }
+    }
+    convertedCount += pending.count - inputLeft
+    pending.removeFirst(pending.count - inputLeft)
+    text += output.dropLast(outputLeft)
+    return status
   }
 }

@@ -125,7 +125,7 @@ struct RequestFramer {
 
   /// The library checks the syntax of extensions and trailers.
   private mutating func scanChunkLine(_ byte: UInt8) throws(Malformed) {
-    let digit = Character(Unicode.Scalar(byte)).hexDigitValue
+    let digit = Encodings.hexDigit(byte).map { Int($0) }
     let malformed = Malformed(
       message: "malformed chunk: expected a line with its hexadecimal size, its data and a line end"
     )

@@ -60,14 +60,12 @@ struct InlineCommand {
     case "b": return 8
     case "a": return 7
     case "x":
-      guard let high = hexadecimalDigit(0), let low = hexadecimalDigit(1) else { return byte }
+      guard let high = peek().flatMap(Encodings.hexDigit),
+        let low = peek(1).flatMap(Encodings.hexDigit)
+      else { return byte }
       index += 2
-      return UInt8(high * 16 + low)
+      return high << 4 | low
     default: return byte
     }
-  }
-
-  private func hexadecimalDigit(_ distance: Int) -> Int? {
-    peek(distance).flatMap { Character(Unicode.Scalar($0)).hexDigitValue }
   }
 }

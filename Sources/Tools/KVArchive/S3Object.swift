@@ -118,11 +118,6 @@ package struct S3Object: Sendable {
   /// Percent-encodes all but the unreserved characters, which is the canonical form of Signature
   /// Version 4.
   static func encoded(_ text: String) -> String {
-    text.utf8.map { byte in
-      let character = Character(Unicode.Scalar(byte))
-      let isPlain = character.isLetter || character.isNumber || "-._~".contains(character)
-      return byte < 128 && isPlain
-        ? String(character) : "%" + Encodings.hexadecimal([byte]).uppercased()
-    }.joined()
+    Encodings.percentEncoded(Array(text.utf8), keeping: "-._~")
   }
 }

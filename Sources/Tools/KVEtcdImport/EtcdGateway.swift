@@ -14,30 +14,24 @@ final class EtcdGateway {
   /// Splits a response into messages.
   private final class Receiver {
     let handle: (JSON) throws -> Bool
-    var line: [UInt8] = []
+    var lines = JSONSplitter(.lines, maximumBytes: messageBytes)
     /// Set once no further message is needed.
     var result: Result<Void, any Error>?
 
     init(_ handle: @escaping (JSON) throws -> Bool) { self.handle = handle }
 
-    func add(_ bytes: [UInt8]) {
-      let parts = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
-      for (index, part) in parts.enumerated() {
-        if index > 0 { endLine() }
-        line += part
-      }
-      if line.count > messageBytes { result = result ?? .failure(Oversized()) }
-    }
-
-    func endLine() {
-      defer { line = [] }
-      guard result == nil, !line.isEmpty else { return }
+    func add(_ bytes: [UInt8], isLast: Bool) {
+      guard result == nil else { return }
+      lines.add(bytes, isLast: isLast)
       do {
-        guard let message = try? JSON(parsing: line) else {
-          throw KVError.unexpected("'\(String(decoding: line.prefix(200), as: UTF8.self))'")
+        while result == nil, let line = try lines.next() {
+          guard !line.isOversized else { throw Oversized() }
+          guard let message = try? JSON(parsing: line.bytes) else {
+            throw KVError.unexpected("'\(String(decoding: line.bytes.prefix(200), as: UTF8.self))'")
+          }
+          try check(message)
+          if try !handle(message) { result = .success(()) }
         }
-        try check(message)
-        if try !handle(message) { result = .success(()) }
       } catch {
         result = .failure(error)
       }
@@ -109,10 +103,10 @@ final class EtcdGateway {
         to: "\(endpoint.url)/v3/\(path)", headers: headers, body: Bytes(JSON.object(request).line),
         options
       ) { part in
-        receiver.add(part)
+        receiver.add(part, isLast: false)
         return receiver.result == nil
       }
-      receiver.endLine()
+      receiver.add([], isLast: true)
     } catch {
       failure = error
     }

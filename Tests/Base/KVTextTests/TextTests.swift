@@ -1,3 +1,4 @@
+import KVBase
 import KVText
 import Testing
 
@@ -11,19 +12,46 @@ import Testing
     }
   }
 
-  private static let encodings = ["", "\u{FEFF}"].flatMap { mark in
-    [Array((mark + sample).utf8)] + [true, false].map { utf16(mark + sample, isBigEndian: $0) }
+  private func decode(_ file: [UInt8], _ encoding: String? = nil, chunk: Int = .max) throws
+    -> [UInt8]
+  {
+    var decoder = try TextDecoder(encoding: encoding)
+    var bytes: [UInt8] = []
+    var rest = file[...]
+    while !rest.isEmpty {
+      bytes += try decoder.decode(Array(rest.prefix(chunk)), isLast: false)
+      rest = rest.dropFirst(chunk)
+    }
+    return try bytes + decoder.decode([], isLast: true)
   }
 
-  @Test(arguments: encodings, [1, 2, 3, 100])
-  func everyEncodingGivesTheSameTextInChunksOfAnySize(_ file: [UInt8], _ size: Int) throws {
-    var decoder = TextDecoder()
-    var bytes: [UInt8] = []
-    for start in stride(from: 0, to: file.count, by: size) {
-      bytes += try decoder.decode(Array(file[start...].prefix(size)), isLast: false)
+  /// Each line is a file with a mark, and a mark inside a line is text.
+  @Test func joinedFilesGiveTheSameTextInEveryEncodingAndInAnyChunks() throws {
+    var random = SeededRandom(seed: 1)
+    let pieces: [String] = ["a", "ö", "🙂", "，", "x\u{FEFF}"]
+    for round in 0..<200 {
+      let lines: [String] = (0...random.below(3)).map { _ in
+        (0..<random.below(4)).map { _ in pieces[Int(random.below(5))] }.joined() + "\n"
+      }
+      let marked: String = lines.map { "\u{FEFF}" + $0 }.joined()
+      let files = [Array(marked.utf8)] + [true, false].map { Self.utf16(marked, isBigEndian: $0) }
+      for file in files {
+        let text = try decode(file, "latin1", chunk: 1 + Int(random.below(9)))
+        #expect(text == Array(lines.joined().utf8), "round \(round)")
+      }
     }
-    bytes += try decoder.decode([], isLast: true)
-    #expect(bytes == Array(Self.sample.utf8))
+  }
+
+  @Test func textWithoutAMarkNeedsTheNameOfItsEncoding() throws {
+    let file = Self.utf16(Self.sample, isBigEndian: false)
+    #expect(try decode(file, "UTF-16LE", chunk: 3) == Array(Self.sample.utf8))
+    #expect("\(try #require(throws: TextError.self) { try decode(file) })".contains("--encoding"))
+    #expect(throws: TextError.self) { try TextDecoder.text(of: file) }
+    let euros = [UInt8](repeating: 0x80, count: 20_000)
+    #expect(try decode(euros, "windows-1252") == Array(String(repeating: "€", count: 20_000).utf8))
+    // This encoding holds the last letter back.
+    #expect(try decode(Array("ab".utf8), "windows-1258") == Array("ab".utf8))
+    for name in ["", "unknown"] { #expect(throws: TextError.self) { try decode([], name) } }
   }
 
   @Test func everyLineEndingBecomesALineFeed() throws {
@@ -32,13 +60,13 @@ import Testing
 
   @Test(
     arguments: [
-      [0x61, 10, 0xF6, 10], [0xFF, 0xFE, 0x61, 0, 10, 0, 0, 0xD8, 0x61, 0],
-      [0xFF, 0xFE, 0x61, 0, 10, 0, 0x61],
-    ] as [[UInt8]])
-  func invalidTextIsRefusedWithItsLine(_ file: [UInt8]) {
-    #expect(throws: TextError("line 2 is not valid UTF-8; save the file as UTF-8")) {
-      try TextDecoder.text(of: file)
-    }
+      ([0x61, 10, 0xF6, 10], "line 2 is not valid UTF-8; save the file as UTF-8"),
+      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0, 0xD8, 0x61, 0], "not valid UTF-16LE at byte 7"),
+      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0x61], "not valid UTF-16LE at byte 7"),
+    ] as [([UInt8], String)])
+  func invalidTextIsRefusedWithItsPosition(_ file: [UInt8], _ message: String) {
+    let error = #expect(throws: TextError.self) { try TextDecoder.text(of: file) }
+    #expect(error?.description.contains(message) == true)
   }
 
   @Test(arguments: [

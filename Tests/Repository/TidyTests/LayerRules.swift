@@ -20,7 +20,7 @@ enum Layers {
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
-    "KVTracing", "KVTLS", "KVRedis", "KVLua", "KVArchive", "KVCurl",
+    "KVTracing", "KVTLS", "KVRedis", "KVLua", "KVArchive", "KVCurl", "KVText",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

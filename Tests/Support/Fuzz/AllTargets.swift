@@ -47,7 +47,7 @@ extension FuzzTarget {
           var reader = ByteReader(bytes)
           return (try? GroupConfiguration(from: &reader)) != nil
         }),
-    ] + messages + stored + sagas + [gossip] + access + etcd + [
+    ] + messages + stored + sagas + [gossip] + access + etcd + files + [
       accessNode, appliedTransaction, resp, appliedTwoPhase, twoPhaseRow, scanCursor, counts,
       atomicRead,
     ]

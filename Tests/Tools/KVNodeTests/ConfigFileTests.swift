@@ -41,7 +41,7 @@ import Testing
     "data-dir = /d   # fast disk\npeers = 1=a:1,2=b:1 # two nodes\nzone =\njoin =",
   ])
   func variantsOfAFileMeanTheSame(_ file: String) throws {
-    for encoding in [String.Encoding.utf8, .utf16LittleEndian] {
+    for encoding in [String.Encoding.utf8, .utf16] {
       let server = try server(try settings(file, encoding: encoding))
       #expect(server.dataDirectory == "/d")
       #expect(server.node.members.map(\.address) == ["a:1", "b:1"])

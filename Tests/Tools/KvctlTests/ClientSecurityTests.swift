@@ -123,7 +123,8 @@ import Testing
     let token = Self.token
     for text in [token, "\(token)\r\n", "\u{FEFF}\(token)\n", "# alice\n \"\(token)\" \n\n"] {
       for encoding in [String.Encoding.utf8, .utf16LittleEndian, .utf16BigEndian] {
-        let path = try write(try #require(text.data(using: encoding)), to: "token")
+        let marked = encoding == .utf8 ? text : "\u{FEFF}" + text
+        let path = try write(try #require(marked.data(using: encoding)), to: "token")
         #expect(try security(["--token-file", path], token: "kvt_2").token?.secret.text == token)
       }
     }

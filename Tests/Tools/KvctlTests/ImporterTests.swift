@@ -3,6 +3,7 @@ import KVBase
 import KVClient
 import KVClientCore
 import KVCommandLine
+import KVImport
 import KVWire
 import TestSupport
 import Testing
@@ -20,7 +21,7 @@ import Testing
   private func run(
     _ text: String, parallel: Int = 16, conflict: KVBase.ConflictPolicy = .lastWriteWins,
     timeout: Duration = .seconds(5), allowsLoss: Bool = false,
-    put: @escaping @Sendable (TransferLine) async -> Importer.PutResult
+    put: @escaping @Sendable (ImportLine) async -> Importer.PutResult
   ) async throws -> (summary: String, saved: String?, isComplete: Bool) {
     var reader = try ImportReader(
       ImportInput(Array(text.utf8)), path: "-", format: nil, hasHeader: nil)
@@ -99,9 +100,41 @@ import Testing
     #expect(result.summary.hasPrefix("12 records imported") && state.withLock { $0.peak } <= 2)
   }
 
+  /// The first put is slow, and the import must not read far ahead of it.
+  @Test(arguments: [false, true])
+  func failedRecordsAndIgnoredFieldsCountInTheWindow(allowsLoss: Bool) async throws {
+    let text = String(repeating: "x", count: 300_000)
+    let state = Locked((read: 0, readAtEnd: 0))
+    let input = ImportInput(Array(#"{"key":"slow","value":""}\#n"#.utf8)) {
+      let number: Int = state.withLock {
+        $0.read += 1
+        return $0.read
+      }
+      let key: String = allowsLoss ? "slow" : "k\(number)"
+      let line = #"{"key":"\#(key)","value":"","note":"\#(text)"}\#n"#
+      return number > 16 ? nil : Array(line.utf8)
+    }
+    var reader = try ImportReader(input, path: "-", format: .jsonl, hasHeader: nil)
+    reader.allowsLoss = allowsLoss
+    var importer = Importer(
+      parallel: 100, timeout: .seconds(60), retryFile: RetryFile(input: "-", given: nil),
+      conflict: .siblings, lane: { _ in nil },
+      put: { _ in
+        guard state.withLock({ $0.readAtEnd }) == 0 else { return [.imported] }
+        var seen = -1
+        while exchange(&seen, with: state.withLock { $0.read }) != seen {
+          try? await Task.sleep(for: .milliseconds(500))
+        }
+        state.withLock { $0.readAtEnd = $0.read }
+        return [.imported]
+      })
+    await importer.run(&reader) { nil }
+    #expect((1...8).contains(state.withLock { $0.readAtEnd }))
+  }
+
   @Test(arguments: [1, 16]) func aRetryDoesNotRestoreAnEarlierValue(parallel: Int) async throws {
     let text = "key;value\na;fails\nb;unknown\nc;1\na;2\nb;2\n"
-    let put: @Sendable (TransferLine) async -> Importer.PutResult = {
+    let put: @Sendable (ImportLine) async -> Importer.PutResult = {
       if $0.value == "unknown" { return .unknown("timeout") }
       return $0.value == "fails" ? .failed("down", isPermanent: false) : .imported
     }

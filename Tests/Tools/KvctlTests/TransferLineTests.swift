@@ -1,13 +1,14 @@
 import KVBase
 import KVClient
 import KVCommandLine
+import KVImport
 import KVLeaderless
 import KVText
 import Testing
 
 @testable import kvctl
 
-extension TransferLine {
+extension ImportLine {
   fileprivate init(parsing line: [UInt8]) throws {
     var reader = try ImportReader(ImportInput(line), path: "-", format: nil, hasHeader: nil)
     let record = try reader.next()
@@ -32,26 +33,27 @@ extension TransferLine {
 
   @Test func aTimeToLiveIsExportedAsAnExpiryTime() throws {
     let expiring = record("1234", expiry: HybridTime(milliseconds: 1_800_000_000_000).next)
-    let line = TransferLine(expiring).json(try context()).line
+    let line = TransferLine.json(expiring, try context()).line
     #expect(line == #"{"key":"code","value":"1234","expires_at_ms":1800000000000}"#)
-    #expect(try TransferLine(parsing: Array(line.utf8)) == TransferLine(expiring))
+    let read = try ImportLine(parsing: Array(line.utf8))
+    #expect(read.value == expiring.value && read.expiryMilliseconds == 1_800_000_000_000)
   }
 
   /// This is also the format of the exports of earlier releases.
   @Test func aValueWithoutATimeToLiveHasNoExpiryField() throws {
     let staying = record(Bytes([0, 255]), expiry: .zero)
-    let line = TransferLine(staying).json(try context()).line
+    let line = TransferLine.json(staying, try context()).line
     #expect(line == #"{"key":"code","value":"AP8=","value_base64":true}"#)
-    let read = try TransferLine(parsing: Array(line.utf8))
-    #expect(read == TransferLine(staying) && read.expiry == nil)
+    let read = try ImportLine(parsing: Array(line.utf8))
+    #expect(read.key == "code" && read.value == staying.value && read.expiryMilliseconds == nil)
     let null = #"{"key":"a","value":"b","expires_at_ms":null}"#
-    #expect(try TransferLine(parsing: Array(null.utf8)).expiry == nil)
+    #expect(try ImportLine(parsing: Array(null.utf8)).expiryMilliseconds == nil)
   }
 
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])
   func anInvalidExpiryTimeIsRefused(_ time: String) {
     let line = #"{"key":"a","value":"b","expires_at_ms":\#(time)}"#
-    let error = #expect(throws: TextError.self) { try TransferLine(parsing: Array(line.utf8)) }
+    let error = #expect(throws: TextError.self) { try ImportLine(parsing: Array(line.utf8)) }
     #expect(error?.description.contains("expires_at_ms") == true)
   }
 

@@ -223,11 +223,7 @@ final class KVHTTPClient: SystemClient {
   private static func text(_ time: Duration) -> String { "\(Int(time / .milliseconds(1)))ms" }
 
   private static func escaped(_ text: String) -> String {
-    text.utf8.map { byte in
-      let character = Character(Unicode.Scalar(byte))
-      return byte < 0x80 && (character.isLetter || character.isNumber || character == "-")
-        ? String(character) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16)
-    }.joined()
+    Encodings.percentEncoded(Array(text.utf8), keeping: "-")
   }
 
   // MARK: Responses

@@ -1,19 +1,8 @@
-internal import KVBase
+package import KVBase
 
 /// A JSON value with its line number, so that errors can point to the right line.
-package struct LocatedJSON {
-  enum Value {
-    case null
-    case bool(Bool)
-    case integer(Int64)
-    case text(String)
-    case array([LocatedJSON])
-    case object([Member])
-    /// A number that is not a 64-bit integer, as it was written.
-    case otherNumber(String)
-  }
-
-  struct Member {
+package struct LocatedJSON: JSONTree {
+  package struct Member {
     var name: String
     var line: Int
     var value: LocatedJSON
@@ -21,77 +10,28 @@ package struct LocatedJSON {
 
   /// The line on which the value starts, counted from 1.
   var line: Int
-  var value: Value
+  var value: JSONNode<LocatedJSON>
 
   /// Maximum nesting depth of arrays and objects.
   private static let maximumDepth = 16
 
   package init(parsing bytes: [UInt8]) throws(SagaProblem) {
     var cursor = JSONCursor(bytes, from: 0, to: bytes.count, maximumDepth: Self.maximumDepth)
-    var lines = LineCounter()
     do throws(JSONError) {
-      self = try Self.read(&cursor, &lines)
+      self = try cursor.tree()
       try cursor.finish("the end of the text")
     } catch {
-      let line = lines.line(of: min(error.offset ?? 0, bytes.count), in: bytes)
-      throw SagaProblem(line: line, path: "", text: "invalid JSON: \(error.text)")
+      throw SagaProblem(line: cursor.line, path: "", text: "invalid JSON: \(error.text)")
     }
   }
 
-  private init(_ line: Int, _ value: Value) {
+  package init(_ node: JSONNode<LocatedJSON>, at _: Int, line: Int) {
     self.line = line
-    self.value = value
+    value = node
   }
 
-  /// Continues from the previous offset, so that a whole document takes linear time.
-  private struct LineCounter {
-    private var counted = 0
-    private var current = 1
-
-    mutating func line(of offset: Int, in bytes: [UInt8]) -> Int {
-      if offset < counted { self = LineCounter() }
-      current += bytes[counted..<offset].count { $0 == UInt8(ascii: "\n") }
-      counted = offset
-      return current
-    }
-  }
-
-  private static func read(_ cursor: inout JSONCursor, _ lines: inout LineCounter) throws(JSONError)
-    -> LocatedJSON
-  {
-    let first = cursor.peek()
-    let line = lines.line(of: cursor.at, in: cursor.bytes)
-    switch first {
-    case UInt8(ascii: "{"):
-      var members: [Member] = []
-      try cursor.object { (cursor) throws(JSONError) in
-        _ = cursor.peek()
-        let line = lines.line(of: cursor.at, in: cursor.bytes)
-        let name = try cursor.name()
-        members.append(Member(name: name, line: line, value: try read(&cursor, &lines)))
-      }
-      return LocatedJSON(line, .object(members))
-    case UInt8(ascii: "["):
-      var values: [LocatedJSON] = []
-      try cursor.array { (cursor) throws(JSONError) in values.append(try read(&cursor, &lines)) }
-      return LocatedJSON(line, .array(values))
-    case UInt8(ascii: "\""): return LocatedJSON(line, .text(try cursor.string("a string")))
-    case UInt8(ascii: "t"):
-      try cursor.word("true")
-      return LocatedJSON(line, .bool(true))
-    case UInt8(ascii: "f"):
-      try cursor.word("false")
-      return LocatedJSON(line, .bool(false))
-    case UInt8(ascii: "n"):
-      try cursor.word("null")
-      return LocatedJSON(line, .null)
-    case _ where cursor.isAtNumber():
-      let (range, isWhole) = try cursor.number()
-      let text = String(decoding: cursor.bytes[range], as: UTF8.self)
-      let integer: Int64? = isWhole ? Int64(text) : nil
-      return LocatedJSON(line, integer.map(Value.integer) ?? .otherNumber(text))
-    default: throw cursor.unexpected("a JSON value")
-    }
+  package static func member(_ name: String, line: Int, _ value: LocatedJSON) -> Member {
+    Member(name: name, line: line, value: value)
   }
 
   package subscript(name: String) -> LocatedJSON? {

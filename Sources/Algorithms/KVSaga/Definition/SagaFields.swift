@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVText
 
 /// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an

@@ -1,4 +1,4 @@
-/// Hexadecimal and base64 encoding and decoding.
+/// Hexadecimal, percent and base64 encoding and decoding.
 package enum Encodings {
   /// Encodes each byte as two lowercase hexadecimal digits.
   package static func hexadecimal(_ bytes: [UInt8]) -> String {
@@ -23,19 +23,52 @@ package enum Encodings {
     guard digits.count % 2 == 0 else { return nil }
     var out: [UInt8] = []
     for i in stride(from: 0, to: digits.count, by: 2) {
-      guard let high = value(of: digits[i]), let low = value(of: digits[i + 1]) else { return nil }
+      guard let high = hexDigit(digits[i]), let low = hexDigit(digits[i + 1]) else { return nil }
       out.append(high << 4 | low)
     }
     return out
   }
 
-  private static func value(of digit: UInt8) -> UInt8? {
-    switch digit {
-    case 48...57: digit - 48
-    case 65...70: digit - 55
-    case 97...102: digit - 87
+  /// Returns the value of a hexadecimal digit in either letter case.
+  package static func hexDigit(_ byte: UInt8) -> UInt8? {
+    switch byte {
+    case 48...57: byte - 48
+    case 65...70: byte - 55
+    case 97...102: byte - 87
     default: nil
     }
+  }
+
+  /// Percent-encodes all bytes except ASCII letters, digits and those in `plain` (RFC 3986).
+  package static func percentEncoded(
+    _ bytes: [UInt8], keeping plain: String, isUppercase: Bool = true
+  ) -> String {
+    bytes.map { byte in
+      if (97...122).contains(byte | 32) || (48...57).contains(byte) || plain.utf8.contains(byte) {
+        return String(Unicode.Scalar(byte))
+      }
+      return "%" + (isUppercase ? hexadecimal([byte]).uppercased() : hexadecimal([byte]))
+    }.joined()
+  }
+
+  /// Returns `nil` if `text` is malformed. In a query, `+` stands for a space.
+  package static func bytes(percentEncoded text: Substring.UTF8View, isQuery: Bool = false)
+    -> [UInt8]?
+  {
+    var decoded: [UInt8] = []
+    decoded.reserveCapacity(text.count)
+    var rest = text.makeIterator()
+    while let byte = rest.next() {
+      guard byte == UInt8(ascii: "%") else {
+        decoded.append(isQuery && byte == UInt8(ascii: "+") ? .space : byte)
+        continue
+      }
+      guard let high = rest.next().flatMap(hexDigit), let low = rest.next().flatMap(hexDigit) else {
+        return nil
+      }
+      decoded.append(high << 4 | low)
+    }
+    return decoded
   }
 
   private static let alphabet = Array(

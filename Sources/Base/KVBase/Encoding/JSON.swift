@@ -125,7 +125,7 @@ package enum JSON: Hashable, Sendable {
   }
 }
 
-extension JSON {
+extension JSON: JSONTree {
   /// Maximum nesting of arrays and objects, not counting the outermost. Deeper input is rejected.
   private static let maximumDepth = 64
 
@@ -133,46 +133,32 @@ extension JSON {
   package init(parsing text: some Sequence<UInt8>) throws(JSONError) {
     let bytes = Array(text)
     var cursor = JSONCursor(bytes, from: 0, to: bytes.count, maximumDepth: Self.maximumDepth)
-    self = try Self.value(&cursor)
+    self = try Self.read(&cursor)
     try cursor.finish("the end of the text")
   }
 
-  private static func value(_ cursor: inout JSONCursor) throws(JSONError) -> JSON {
-    switch cursor.peek() {
-    case UInt8(ascii: "{"):
-      var members: [Member] = []
-      try cursor.object { (cursor) throws(JSONError) in
-        let name = try cursor.name()
-        members.append(Member(name, try value(&cursor)))
+  /// Reads the next value. Other modules call this instead of compiling `tree()` again.
+  package static func read(_ cursor: inout JSONCursor) throws(JSONError) -> JSON {
+    try cursor.tree()
+  }
+
+  package init(_ node: JSONNode<JSON>, at offset: Int, line _: Int) throws(JSONError) {
+    switch node {
+    case .null: self = .null
+    case .bool(let flag): self = .bool(flag)
+    case .integer(let number): self = .integer(number)
+    case .text(let text): self = .text(text)
+    case .array(let values): self = .array(values)
+    case .object(let members): self = .object(members)
+    case .otherNumber(let text):
+      guard let number = Double(text), number.isFinite else {
+        throw JSONError(at: offset, text: "number is too large")
       }
-      return .object(members)
-    case UInt8(ascii: "["):
-      var values: [JSON] = []
-      try cursor.array { (cursor) throws(JSONError) in values.append(try value(&cursor)) }
-      return .array(values)
-    case UInt8(ascii: "\""): return .text(try cursor.string("a string"))
-    case UInt8(ascii: "t"):
-      try cursor.word("true")
-      return .bool(true)
-    case UInt8(ascii: "f"):
-      try cursor.word("false")
-      return .bool(false)
-    case UInt8(ascii: "n"):
-      try cursor.word("null")
-      return .null
-    case _ where cursor.isAtNumber(): return try number(&cursor)
-    default: throw cursor.unexpected("a JSON value")
+      self = UInt64(text).map(JSON.unsigned) ?? .number(number)
     }
   }
 
-  private static func number(_ cursor: inout JSONCursor) throws(JSONError) -> JSON {
-    let (range, isWhole) = try cursor.number()
-    let text = String(decoding: cursor.bytes[range], as: UTF8.self)
-    if isWhole, let integer = Int64(text) { return .integer(integer) }
-    if isWhole, let unsigned = UInt64(text) { return .unsigned(unsigned) }
-    guard let number = Double(text), number.isFinite else {
-      throw JSONError(at: range.lowerBound, text: "number is too large")
-    }
-    return .number(number)
+  package static func member(_ name: String, line _: Int, _ value: JSON) -> Member {
+    Member(name, value)
   }
 }

@@ -85,22 +85,13 @@ extension JSONCursor {
   private mutating func fourDigits() throws(JSONError) -> UInt32 {
     var number: UInt32 = 0
     for _ in 0..<4 {
-      guard at < end, let digit = Self.hexDigit(bytes[at]) else {
+      guard at < end, let digit = Encodings.hexDigit(bytes[at]) else {
         throw unexpected("four hexadecimal digits")
       }
       number = number << 4 | UInt32(digit)
       at += 1
     }
     return number
-  }
-
-  package static func hexDigit(_ byte: UInt8) -> UInt8? {
-    switch byte {
-    case 0x30...0x39: byte - 0x30
-    case 0x41...0x46: byte - 0x41 + 10
-    case 0x61...0x66: byte - 0x61 + 10
-    default: nil
-    }
   }
 
   // MARK: Numbers
@@ -163,6 +154,7 @@ extension JSONCursor {
 
   /// Reads any number. Returns its byte range and whether it has neither a fraction nor an
   /// exponent.
+  @usableFromInline
   package mutating func number() throws(JSONError) -> (bytes: Range<Int>, isWhole: Bool) {
     guard peek() != nil else { throw unexpected("a number") }
     let start = at

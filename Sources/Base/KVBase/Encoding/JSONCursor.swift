@@ -17,9 +17,9 @@ package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. `JSON` uses it to
-/// build a tree, and the history reader uses it directly. Invalid input throws a `JSONError` and
-/// never traps. Nesting is bounded, so that no input can overflow the stack.
+/// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. Invalid input
+/// throws a `JSONError` and never traps. Nesting is bounded, so that no input can overflow the
+/// stack.
 @usableFromInline
 package struct JSONCursor {
   @usableFromInline package let bytes: [UInt8]
@@ -29,6 +29,10 @@ package struct JSONCursor {
   /// overflow.
   @usableFromInline let maximumDepth: Int
   @usableFromInline var depth = 0
+  /// The line of `at`, counted from 1 at the start of the range.
+  @usableFromInline package var line = 1
+  /// How many more elements, names and values may be read. It is negative after too many.
+  @usableFromInline package var elementsLeft: Int = .max
 
   package init(_ bytes: [UInt8], from start: Int, to end: Int, maximumDepth: Int) {
     precondition(
@@ -47,7 +51,8 @@ package struct JSONCursor {
   package mutating func peek() -> UInt8? {
     while at < end {
       let byte = bytes[at]
-      guard byte == 0x20 || byte == 0x09 || byte == 0x0D || byte == 0x0A else { return byte }
+      guard byte.isWhitespace else { return byte }
+      if byte == .lineFeed { line += 1 }
       at += 1
     }
     return nil
@@ -90,6 +95,7 @@ package struct JSONCursor {
     try enter(UInt8(ascii: "["), "a JSON array")
     if !skip(UInt8(ascii: "]")) {
       while true {
+        try count(1)
         try element(&self)
         if skip(UInt8(ascii: "]")) { break }
         try expect(UInt8(ascii: ","), "a comma or ]")
@@ -107,6 +113,7 @@ package struct JSONCursor {
     try enter(UInt8(ascii: "{"), "a JSON object")
     if !skip(UInt8(ascii: "}")) {
       while true {
+        try count(2)
         try member(&self)
         if skip(UInt8(ascii: "}")) { break }
         try expect(UInt8(ascii: ","), "a comma or }")
@@ -136,7 +143,14 @@ package struct JSONCursor {
     at += 1
   }
 
+  @inlinable
+  mutating func count(_ elements: Int) throws(JSONError) {
+    elementsLeft -= elements
+    guard elementsLeft >= 0 else { throw JSONError(at: at, text: "too many elements") }
+  }
+
   /// Skips one value of any type.
+  @usableFromInline
   package mutating func skipValue() throws(JSONError) {
     switch peek() {
     case UInt8(ascii: "\""): _ = try string("a string")

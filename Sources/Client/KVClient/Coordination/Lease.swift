@@ -13,24 +13,17 @@ public struct Lease: Hashable, Sendable, LosslessStringConvertible {
   /// Restores a lease, or returns `nil` if `text` is not the `description` of one.
   public init?(_ text: String) {
     let parts = text.split(separator: "@")
-    guard parts.count == 2, let number = UInt64(parts[0]) else { return nil }
-    let pieces = parts[1].split(separator: "%", omittingEmptySubsequences: false)
-    var key = Array(pieces[0].utf8)
-    for piece in pieces.dropFirst() {
-      guard let byte = UInt8(piece.prefix(2), radix: 16) else { return nil }
-      key += [byte] + piece.dropFirst(2).utf8
-    }
+    guard parts.count == 2, let number = UInt64(parts[0]),
+      let key = Encodings.bytes(percentEncoded: parts[1].utf8)
+    else { return nil }
     core = LeaseID(anchor: Bytes(key), number: number)
   }
 
   /// The lease's number and the key for which it was granted, as in `42@services/web`. Unusual
   /// bytes of the key are percent-encoded.
   public var description: String {
-    core.anchor.array.reduce(into: "\(core.number)@") { text, byte in
-      let character = Character(Unicode.Scalar(byte))
-      let isPlain = character.isLetter || character.isNumber || "/_-.:{}".contains(character)
-      text += byte < 128 && isPlain ? String(character) : "%" + Bytes([byte]).hexadecimal
-    }
+    let key = Encodings.percentEncoded(core.anchor.array, keeping: "/_-.:{}", isUppercase: false)
+    return "\(core.number)@\(key)"
   }
 }
 

@@ -98,12 +98,7 @@ package struct WatchCursor: Hashable, Sendable {
       if numbers.count > 1 { position.partial = UInt32(clamping: numbers[1]) }
       if halves.count > 1 { position.lineage = UInt32(halves[1], radix: 36) ?? 0 }
       if parts.count > 1 {
-        let digits = parts[1].compactMap(\.hexDigitValue)
-        let key = stride(from: 1, to: digits.count, by: 2).map { (low: Int) -> UInt8 in
-          let high: Int = digits[low - 1]
-          return UInt8(high << 4 | digits[low])
-        }
-        position.listedThrough = Bytes(key)
+        position.listedThrough = Encodings.bytes(hexadecimal: String(parts[1])).map { Bytes($0) }
       }
       shared.append(position)
     }

@@ -41,19 +41,8 @@ struct Arguments: Sendable {
   ]
 
   private static func decode(_ text: Substring.UTF8View, isQuery: Bool) throws(Problem) -> Bytes {
-    var decoded: [UInt8] = []
-    decoded.reserveCapacity(text.count)
-    var rest = text.makeIterator()
-    func digit(_ byte: UInt8?) -> Int? { byte.flatMap { Character(.init($0)).hexDigitValue } }
-    while let byte = rest.next() {
-      guard byte == UInt8(ascii: "%") else {
-        decoded.append(isQuery && byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
-        continue
-      }
-      guard let high = digit(rest.next()), let low = digit(rest.next()) else {
-        throw Problem(.malformedRequest, "invalid percent-encoding: write a percent sign as %25")
-      }
-      decoded.append(UInt8(high << 4 | low))
+    guard let decoded = Encodings.bytes(percentEncoded: text, isQuery: isQuery) else {
+      throw Problem(.malformedRequest, "invalid percent-encoding: write a percent sign as %25")
     }
     return Bytes(decoded)
   }

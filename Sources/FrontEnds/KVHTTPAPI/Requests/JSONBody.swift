@@ -1,28 +1,30 @@
 internal import KVBase
 
-/// Checks the syntax and the size of a JSON body in linear time, before a tree is built from it.
+/// Reads JSON bodies in linear time, and limits their depth and their number of elements.
 enum JSONBody {
   static func check(_ body: [UInt8]) throws(Problem) {
-    // The cursor's depth does not count the outermost level.
-    var cursor = JSONCursor(body, from: 0, to: body.count, maximumDepth: APILimits.jsonDepth - 1)
-    let limit = APILimits.jsonElements
-    var elements = 0
-    do {
-      try skip(&cursor, &elements, limit)
-      try cursor.finish("the end of the body")
-    } catch {
-      guard elements > limit else { throw Problem(.malformedRequest, "invalid JSON: \(error)") }
-      throw Problem(
-        .tooLarge, "too many JSON elements: a body can have \(limit); split the request")
-    }
+    try read(body) { (cursor) throws(JSONError) in try cursor.skipValue() }
   }
 
-  static func tree(_ body: [UInt8]) throws -> JSON {
-    try check(body)
-    do {
-      return try JSON(parsing: body)
+  static func tree(_ body: [UInt8]) throws(Problem) -> JSON { try read(body, JSON.read) }
+
+  private static func read<Value>(
+    _ body: [UInt8], _ value: (inout JSONCursor) throws(JSONError) -> Value
+  ) throws(Problem) -> Value {
+    // The cursor counts neither the outermost level nor the outermost value.
+    var cursor = JSONCursor(body, from: 0, to: body.count, maximumDepth: APILimits.jsonDepth - 1)
+    cursor.elementsLeft = APILimits.jsonElements - 1
+    do throws(JSONError) {
+      let result = try value(&cursor)
+      try cursor.finish("the end of the body")
+      return result
     } catch {
-      throw Problem(.malformedRequest, "invalid JSON: \(error)")
+      guard cursor.elementsLeft < 0 else {
+        throw Problem(.malformedRequest, "invalid JSON: \(error)")
+      }
+      throw Problem(
+        .tooLarge,
+        "too many JSON elements: a body can have \(APILimits.jsonElements); split the request")
     }
   }
 
@@ -50,23 +52,5 @@ enum JSONBody {
     default: break
     }
     throw .invalid("\(list): expected a string, or a \(name) in base64 with \(name)_base64")
-  }
-
-  private static func skip(
-    _ cursor: inout JSONCursor, _ elements: inout Int, _ limit: Int
-  ) throws(JSONError) {
-    elements += 1
-    guard elements <= limit else { throw JSONError(at: nil, text: "too many elements") }
-    switch cursor.peek() {
-    case UInt8(ascii: "["):
-      try cursor.array { (cursor) throws(JSONError) in try skip(&cursor, &elements, limit) }
-    case UInt8(ascii: "{"):
-      try cursor.object { (cursor) throws(JSONError) in
-        _ = try cursor.name()
-        elements += 1
-        try skip(&cursor, &elements, limit)
-      }
-    default: try cursor.skipValue()
-    }
   }
 }

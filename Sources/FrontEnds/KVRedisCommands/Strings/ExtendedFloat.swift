@@ -116,10 +116,8 @@ struct ExtendedFloat {
 
   private static func takeDigits(radix: Int, _ rest: inout ArraySlice<UInt8>) -> [Int] {
     var digits: [Int] = []
-    while let byte = rest.first, let digit = Character(Unicode.Scalar(byte)).hexDigitValue,
-      digit < radix
-    {
-      digits.append(digit)
+    while let digit = rest.first.flatMap(Encodings.hexDigit), digit < radix {
+      digits.append(Int(digit))
       rest.removeFirst()
     }
     return digits

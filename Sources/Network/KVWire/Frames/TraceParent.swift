@@ -45,11 +45,10 @@ package struct TraceParent: Hashable, Sendable {
   private static func number(_ digits: Bytes) -> UInt64? {
     var value: UInt64 = 0
     for at in 0..<digits.count {
-      switch digits[at] {
-      case let digit where (0x30...0x39).contains(digit): value = value << 4 | UInt64(digit - 0x30)
-      case let digit where (0x61...0x66).contains(digit): value = value << 4 | UInt64(digit - 0x57)
-      default: return nil
+      guard let digit = Encodings.hexDigit(digits[at]), !(0x41...0x46).contains(digits[at]) else {
+        return nil
       }
+      value = value << 4 | UInt64(digit)
     }
     return value
   }

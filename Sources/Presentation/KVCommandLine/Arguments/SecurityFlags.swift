@@ -112,7 +112,8 @@ package enum SecurityFlags {
   package static func token(_ settings: Settings, _ environment: [String: String])
     throws(UsageError) -> AccessToken?
   {
-    var text = environment[tokenVariable]
+    // The variable often holds the content of a file. Invalid text fails below, as a token.
+    var text = environment[tokenVariable].map { (try? TextDecoder.text(of: Array($0.utf8))) ?? $0 }
     var source = tokenVariable
     let file = settings.setting("token-file")
     if let path = file.values.first, file.origin == .flag || text == nil {
@@ -129,10 +130,9 @@ package enum SecurityFlags {
     }
   }
 
-  /// Removes comment lines, a byte-order mark, and the quotes that `echo` keeps on Windows.
+  /// Removes comment lines, and the quotes that `echo` keeps on Windows.
   private static func content(of text: String) -> String {
-    let visible = String(text.unicodeScalars.drop { $0 == "\u{FEFF}" })
-    let lines = TextLine.all(in: visible).map(\.text).joined(separator: "\n")
+    let lines = TextLine.all(in: text).map(\.text).joined(separator: "\n")
     return lines.filter { !"\"'“”‘’".contains($0) }
   }
 }

@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVText
 
 /// The filter for all data that a tool writes to a terminal.
@@ -11,8 +12,7 @@ enum TerminalText {
       guard !scalar.isASCII, shown.utf8.first == UInt8(ascii: "\\") else {
         return result += shown.utf8
       }
-      let digits = String(scalar.value, radix: 16)
-      result += ("\\u" + String(repeating: "0", count: 4 - digits.count) + digits).utf8
+      result += ("\\u" + Encodings.hexadecimal(UInt64(scalar.value)).suffix(4)).utf8
     } invalid: {
       result += Escaping.printable([$0]).utf8
     }

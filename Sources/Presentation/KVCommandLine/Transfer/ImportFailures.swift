@@ -25,6 +25,8 @@ package struct ImportFailures: Sendable {
   private struct Entry {
     var number: Int
     var end: (line: [UInt8]?, problem: Problem?)?
+
+    var bytes: Int { (end?.line?.count ?? 0) + (end?.problem?.text.utf8.count ?? 0) }
   }
 
   private var entries: [Entry] = []
@@ -37,6 +39,8 @@ package struct ImportFailures: Sendable {
   private(set) var lines: [[UInt8]] = []
   /// The number of lines that were offered for a retry. Only the first `maximumKept` are kept.
   private var retryCount = 0
+  /// The size of the failed lines and messages that wait for an earlier line's result.
+  package private(set) var waitingBytes = 0
 
   private static let maximumShown = 10
   package static let maximumKept = 1_000_000
@@ -61,6 +65,7 @@ package struct ImportFailures: Sendable {
       "a result was reported for input line \(number), but the import of that line was never "
         + "started (\(entries.count - first) lines are pending)")
     entries[at].end = (problem != nil || isRetried ? line : nil, problem)
+    waitingBytes += entries[at].bytes
     var output: [String] = []
     while first < entries.count, let end = entries[first].end {
       if let problem = end.problem { output += fail(entries[first].number, problem) }
@@ -68,6 +73,7 @@ package struct ImportFailures: Sendable {
         retryCount += 1
         if retryCount <= Self.maximumKept { lines.append(line) }
       }
+      waitingBytes -= entries[first].bytes
       entries[first].end = nil
       first += 1
     }

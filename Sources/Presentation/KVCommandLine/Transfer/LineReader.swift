@@ -1,5 +1,5 @@
 internal import Glibc
-internal import KVText
+package import KVText
 
 /// A failure to read or write a file.
 package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
@@ -39,9 +39,9 @@ package struct LineReader: ~Copyable {
 
   /// Opens the file at `path`. The path `-` means standard input.
   ///
-  /// - Parameter isText: Whether the bytes pass through `TextDecoder`.
-  package init(path: String, isText: Bool = false) throws(FileError) {
-    decoder = isText ? TextDecoder() : nil
+  /// - Parameter decoder: If it is given, the bytes pass through it.
+  package init(path: String, decoder: TextDecoder? = nil) throws(FileError) {
+    self.decoder = decoder
     self.path = path == "-" ? "standard input" : path
     if path == "-" {
       descriptor = STDIN_FILENO

@@ -1,3 +1,5 @@
+internal import KVBase
+internal import KVImport
 internal import KVText
 
 /// Recognizes the binary files that users mistake for input, by their first bytes.

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommandLine
+internal import KVImport
 internal import KVLeaderless
 internal import KVText
 
@@ -46,14 +47,16 @@ struct Importer {
     private var singles: Int = 0
     private var bytes: Int = 0
 
-    func exceeds(records limit: Int) -> Bool {
-      records > limit || singles > Self.maximumSingles || bytes > Self.maximumBytes && records > 1
+    /// `failedBytes` are those of ended records that wait for an earlier one to be saved in order.
+    func exceeds(records limit: Int, failedBytes: Int) -> Bool {
+      records > limit || singles > Self.maximumSingles
+        || bytes + failedBytes > Self.maximumBytes && records > 1
     }
 
     mutating func count(_ put: PutLanes.Put, times: Int) {
       records += times
       singles += put.lane == nil ? times : 0
-      bytes += put.bytes * times
+      bytes += put.retainedBytes * times
     }
   }
 
@@ -65,7 +68,7 @@ struct Importer {
   private(set) var wasDenied = false
   private let parallel: Int
   private let lanes: PutLanes
-  private let lane: (TransferLine) -> PartitionID?
+  private let lane: (ImportLine) -> PartitionID?
   private var window = Window()
   private let supervisor: PutSupervisor
   private var hasReportedOutage = false
@@ -89,7 +92,7 @@ struct Importer {
 
   init(
     parallel: Int, timeout: Duration, retryFile: RetryFile, conflict: ConflictPolicy,
-    lane: @escaping (TransferLine) -> PartitionID?, put: @escaping PutLanes.PagePut
+    lane: @escaping (ImportLine) -> PartitionID?, put: @escaping PutLanes.PagePut
   ) {
     self.parallel = parallel
     self.retryFile = retryFile
@@ -119,7 +122,9 @@ struct Importer {
         let put = PutLanes.Put(
           number: number, record: record, lane: (try? record.content.get()).flatMap(lane))
         window.count(put, times: 1)
-        while window.exceeds(records: parallel), let page = await results.next() {
+        while window.exceeds(records: parallel, failedBytes: failures.waitingBytes),
+          let page = await results.next()
+        {
           for (put, result) in page { finish(put, result, reader) }
         }
         failures.begin(number)

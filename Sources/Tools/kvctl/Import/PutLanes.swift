@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
+internal import KVImport
 internal import KVText
 
 /// Collects the records of an import into pages, with a lane for each partition.
@@ -15,9 +16,11 @@ final class PutLanes: Sendable {
     let lane: PartitionID?
 
     var bytes: Int { (record.key?.count ?? 0) + record.valueBytes }
+    /// Also counts the text of a record that has failed, or whose other fields are ignored.
+    var retainedBytes: Int { max(bytes, record.text?.count ?? 0) }
   }
 
-  typealias PagePut = @Sendable ([TransferLine]) async -> [Importer.PutResult]
+  typealias PagePut = @Sendable ([ImportLine]) async -> [Importer.PutResult]
   typealias Ended = (put: Put, result: Importer.PutResult)
 
   private struct Lane {

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVImport
 internal import KVLeaderless
 internal import KVLoop
 internal import KVWire
@@ -16,15 +17,17 @@ struct PutSender: Sendable {
   var conflict: KVBase.ConflictPolicy = .lastWriteWins
 
   /// Returns the partition whose pages can take the record, or `nil` if it needs its own request.
-  func lane(of record: TransferLine) -> PartitionID? {
-    guard condition == .always, record.expiry == nil, record.value.count < WritePages.bytes else {
+  func lane(of record: ImportLine) -> PartitionID? {
+    guard condition == .always, record.expiryMilliseconds == nil,
+      record.value.count < WritePages.bytes
+    else {
       return nil
     }
     return pages?.partition(of: record.key)
   }
 
   /// Sends one record, or several of one lane.
-  func put(_ records: [TransferLine]) async -> [Importer.PutResult] {
+  func put(_ records: [ImportLine]) async -> [Importer.PutResult] {
     let deadline: Instant = SystemClock.instant() + options.timeout
     guard let pages, records.count > 1 else { return [await put(records[0], until: deadline)] }
     let outcomes: [Outcome] = await pages.write(
@@ -33,9 +36,9 @@ struct PutSender: Sendable {
     return outcomes.map { Self.result(of: $0, hasUsedTimeout: hasUsedTimeout) }
   }
 
-  private func put(_ record: TransferLine, until deadline: Instant) async -> Importer.PutResult {
+  private func put(_ record: ImportLine, until deadline: Instant) async -> Importer.PutResult {
     var options = options
-    if let expiry = record.expiry {
+    if let expiry = record.expiryMilliseconds.map(Expiry.init(milliseconds:)) {
       let now = SystemClock.wallMilliseconds()
       guard !expiry.hasPassed(at: now) else { return .expired }
       guard !expiry.isOutOfReach(at: now) else {

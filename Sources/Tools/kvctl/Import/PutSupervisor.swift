@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommandLine
+internal import KVImport
 
 /// Repeats the puts that an overloaded cluster refuses. Stops the import if no put succeeds for
 /// three timeouts, or if the credentials are refused.
@@ -24,7 +25,7 @@ final class PutSupervisor: Sendable {
 
   /// Calls `put` unless the import has stopped sending. A refused put keeps its place and is
   /// repeated. The client can reject a put at once, so the import would otherwise fail its input.
-  func attempt(_ page: [TransferLine], with put: PutLanes.PagePut) async -> [Importer.PutResult] {
+  func attempt(_ page: [ImportLine], with put: PutLanes.PagePut) async -> [Importer.PutResult] {
     var results: [Importer.PutResult] = await attemptOnce(page, put)
     while true {
       let refused: [Int] = results.indices.filter {
@@ -38,7 +39,7 @@ final class PutSupervisor: Sendable {
     }
   }
 
-  private func attemptOnce(_ page: [TransferLine], _ put: PutLanes.PagePut) async
+  private func attemptOnce(_ page: [ImportLine], _ put: PutLanes.PagePut) async
     -> [Importer.PutResult]
   {
     guard !hasStopped else {

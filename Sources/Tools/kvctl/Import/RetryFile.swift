@@ -1,15 +1,9 @@
 internal import KVCommandLine
+internal import KVImport
 internal import KVText
 
 /// The file in which an import saves the records to retry. It is created for the first record.
 final class RetryFile {
-  /// The text around and between the records.
-  struct Framing {
-    var prologue: [[UInt8]] = []
-    var separator: [UInt8] = []
-    var epilogue: [UInt8]?
-  }
-
   /// `nil` if the input is standard input and `--failures` was not given.
   private let path: String?
   private let replacesFile: Bool
@@ -31,7 +25,7 @@ final class RetryFile {
 
   var isRequested: Bool { path != nil }
 
-  func append(_ record: [UInt8], _ framing: Framing) {
+  func append(_ record: [UInt8], _ framing: RecordFraming) {
     guard let path, failure == nil else { return }
     do {
       guard target == nil else { return try write(framing.separator + record) }

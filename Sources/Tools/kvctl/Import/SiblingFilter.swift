@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVImport
 internal import KVText
 
 /// Fails the siblings in an import into a keyspace that would keep only one of them.
@@ -16,7 +17,7 @@ struct SiblingFilter {
     }
     // The put of an empty key fails with the true cause.
     guard case .success(let line) = record.content, line.key != Bytes() else { return record }
-    var following: TransferLine?
+    var following: ImportLine?
     repeat {
       ahead = Result { try reader.next() }
       following = try? ahead?.get()?.content.get()

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVImport
 internal import KVText
 internal import KVWire
 
@@ -40,6 +41,14 @@ enum TransferCommands {
         "header", value: "WHETHER", isSetting: false,
         "yes or no: whether the first row of a table is a header. It is required unless that row"
           + " names the columns key and value"),
+      Flag(
+        "quotes", value: "WHETHER", isSetting: false,
+        "yes or no: whether a quote at the start of a cell encloses it. By default it does, but a"
+          + " cell that seems to contain other rows fails"),
+      Flag(
+        "encoding", value: "NAME", isSetting: false,
+        "encoding of input without a byte-order mark, such as windows-1252, UTF-16LE or another"
+          + " name from 'iconv -l'. The default is UTF-8"),
       Flag(
         "if-absent", isSetting: false,
         "skip the keys that exist, so that the first record for a key wins. Needs a cp keyspace"),
@@ -82,12 +91,13 @@ enum TransferCommands {
     let settings = context.settings
     let format = try settings.choice("format", ImportFormat.allCases.map { ($0.rawValue, $0) })
     let hasHeader = try settings.choice("header", [("yes", true), ("no", false)])
+    let hasQuotes = try settings.choice("quotes", [("yes", true), ("no", false)])
     let parallel: Int =
       try settings.integer("parallel", in: 1...Importer.maximumParallel) ?? Importer.maximumParallel
     let options = try context.options()
     let client = context.client
     let keys: RowKeys? = try rowKeys(context)
-    var file = try LineReader(path: path, isText: true)
+    var file = try LineReader(path: path, decoder: decoder(settings))
     noteInterruption("you can repeat it with the same input")
     defer { InterruptionNote.disable() }
     let map: ClusterMap? = try await map(with: options.keyspace, context)
@@ -104,12 +114,9 @@ enum TransferCommands {
     try BinaryInput.check(
       try file.peekUndecoded(count: BinaryInput.sampleBytes), name: path == "-" ? "the input" : path
     )
-    let input = ImportInput { try file.nextChunk() }
-    var reader: ImportReader =
-      try keys.map {
-        try ImportReader(input, path: path, format: format, hasHeader: hasHeader, keys: $0)
-      }
-      ?? ImportReader(input, path: path, format: format, hasHeader: hasHeader)
+    var reader = try ImportReader(
+      ImportInput { try file.nextChunk() }, path: path, format: format, hasHeader: hasHeader,
+      hasQuotes: hasQuotes, keys: keys)
     reader.allowsLoss = settings.isOn("allow-loss")
     let given = settings.text("failures")
     let isInput = given.map { $0 != "-" && file.isSameFile(as: $0) } ?? false
@@ -131,15 +138,21 @@ enum TransferCommands {
     for warning in reader.warnings { Console.err(warning) }
     let saved = Result { try retryFile.commit() }
     let kept = try? saved.get()
-    // The saved records have a header if they need one, and their format must not be guessed again.
+    // The saved records are UTF-8 with any header that they need, and their format is known.
     let again = settings.command(
       again: [kept ?? path],
       adding: ["--format=\(reader.retryFormat)"] + (conflict == .counter ? ["--add"] : []),
-      omitting: ["failures", "format", "header", "add"])
+      omitting: ["failures", "format", "header", "encoding", "add"])
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
     if importer.wasDenied { return .notAuthorised }
     return importer.isComplete ? .ok : .other
+  }
+
+  private static func decoder(_ settings: Settings) throws(UsageError) -> TextDecoder {
+    do { return try TextDecoder(encoding: settings.text("encoding")) } catch {
+      throw UsageError(error.description)
+    }
   }
 
   private static func noteInterruption(_ remedy: String) {
@@ -274,7 +287,7 @@ enum TransferCommands {
       while let records = try await pages.next() {
         for record in records {
           line.removeAll(keepingCapacity: true)
-          TransferLine(record).json(context).write(into: &line)
+          TransferLine.json(record, context).write(into: &line)
           try output.write(line: line)
         }
         done += records.count

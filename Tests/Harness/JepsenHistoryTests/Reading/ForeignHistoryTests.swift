@@ -55,7 +55,7 @@ import Testing
     let files: [[UInt8]] = [
       Array(text.utf8), Array(windows.utf8),
       windows.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] },
-      text.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] },
+      ("\u{FEFF}" + text).utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] },
     ]
     for file in files {
       for size in [1, 3, 7, file.count] {
@@ -78,6 +78,15 @@ import Testing
     let problem = #expect(throws: HistoryProblem.self) { try HistoryReader.read(bytes) }
     #expect(problem?.line == 1 + bytes[..<position].count { $0 == 0x0A })
     #expect(problem?.text.hasSuffix("not valid UTF-8") == true)
+  }
+
+  @Test(arguments: layouts) func utf16WithoutAMarkNeedsItsName(_ text: String) throws {
+    let bytes: [UInt8] = text.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+    let problem = #expect(throws: HistoryProblem.self) { try HistoryReader.read(bytes) }
+    #expect(problem?.text.contains("--encoding") == true)
+    var options = ReadingOptions()
+    options.encoding = "UTF-16BE"
+    #expect(try HistoryReader.read(bytes, options).operations == Self.operations)
   }
 
   @Test func damagedFilesNeverTrap() {
@@ -167,13 +176,13 @@ import Testing
     (#"{:a "\ud800 "}"#, "line 1, column 6: unpaired surrogate in a Unicode escape"),
     (
       "[" + events[3] + "\n",
-      "line 2, column 1: unexpected end of history: the bracket opened on line 1 is not closed"
+      "line 2, column 1: the input is truncated: the bracket opened on line 1 is not closed"
     ),
     (
       "[{\"a\":\n",
-      "line 2, column 1: unexpected end of history: the object on line 1 is not closed"
+      "line 2, column 1: the input is truncated: the value on line 1 is not closed"
     ),
-    ("[" + events[3] + "]\n[]", "line 2, column 1: unexpected data after the end of the history"),
+    ("[" + events[3] + "]\n[]", "line 2, column 1: unexpected data after the end of the array"),
     ("[{\n\"op\" 1}]", "line 2, column 6: expected a colon, found 1"),
   ]
 

@@ -2,33 +2,16 @@ internal import KVBase
 internal import KVCommandLine
 internal import KVText
 
-/// One record of an import, valid or not.
-struct ImportRecord: Sendable {
-  var line: Int
-  /// The record's position among all records, if the line alone does not identify it.
-  var ordinal: Int?
-  /// The record as it is written, or `nil` if it is too large to keep.
-  var text: [UInt8]?
-  /// `nil` if not even the key is valid.
-  var key: Bytes?
-  var content: Result<TransferLine, TextError>
-
-  var valueBytes: Int { (try? content.get())?.value.count ?? 0 }
-  var place: String { Self.place(line: line, ordinal: ordinal) }
-
-  static func place(line: Int, ordinal: Int?) -> String {
-    "line \(line)" + (ordinal.map { ", record \($0)" } ?? "")
-  }
-}
-
 /// Reads the records of an import in any `ImportFormat`. Its memory is bounded, whatever the size
 /// of the input.
-struct ImportReader {
+package struct ImportReader {
+  typealias Fields = Result<[JSON.Member], TextError>
+
   private var input: ImportInput
-  private var splitter = JSONSplitter(.lines)
-  /// `nil` for the JSON formats.
-  private var table: TableSchema?
-  private var decoder: RecordDecoder
+  /// At most one of these is set, and neither for a `.env` file.
+  private var json: JSONInput?
+  private var table: TableReader?
+  private var decoder = RecordDecoder(format: .jsonl)
   /// If set, each row becomes the value of its key.
   private var rowKeys: RowKeys?
   private let isDetected: Bool
@@ -38,97 +21,110 @@ struct ImportReader {
   private var hasObjects = false
   /// Whether a line that is not a JSON object has a more likely cause than a wrong format.
   private var hasDamagedJSON = false
-  private var paddedCount = 0
 
   /// Whether to import what can be stored of a record, instead of failing the record.
-  var allowsLoss: Bool {
+  package var allowsLoss: Bool {
     get { decoder.allowsLoss }
     set {
       decoder.allowsLoss = newValue
       rowKeys?.allowsLoss = newValue
+      table?.allowsLoss = newValue
     }
   }
-  var format: ImportFormat { decoder.format }
+  package var format: ImportFormat { decoder.format }
   /// The format of a file of failed records.
-  var retryFormat: ImportFormat { format == .object ? .json : format }
-  var line: Int { input.line }
+  package var retryFormat: ImportFormat { format == .object ? .json : format }
+  package var line: Int { json?.splitter.line ?? input.line }
 
   /// Detects the format unless `format` is given. The content takes precedence over the extension
   /// of `path`, because `export` writes JSON lines under any name.
-  init(_ source: ImportInput, path: String, format: ImportFormat?, hasHeader: Bool?) throws {
-    var input = source
-    isDetected = format == nil
-    var layout: JSONSplitter.Layout?
-    if format == .object {
-      layout = .members
-    } else if ![.jsonl, .csv, .tsv, .env].contains(format) {
-      layout = try .detect(&input)
-    }
-    var format = format
-    let name = path.lowercased()
-    if layout == .members {
-      // A pipe can carry the error response of a failed command, and a file of failed records can
-      // consist of one object that lacks the fields of a record.
-      if format == .object || format == nil && !Self.isPipe(name) && !Self.isForRecords(name) {
-        format = .object
-      } else {
-        layout = .values
-        format = format ?? .json
-        alternative = .object
+  ///
+  /// - Parameter keys: If it is given, the rows need no fields named key and value.
+  package init(
+    _ source: ImportInput, path: String, format given: ImportFormat?, hasHeader: Bool?,
+    hasQuotes: Bool? = nil, keys: RowKeys? = nil
+  ) throws {
+    input = source
+    rowKeys = keys
+    isDetected = given == nil && keys == nil
+    let name: String = path.lowercased()
+    if let keys {
+      guard hasHeader != false else {
+        throw UsageError("--key needs a header with the column names")
       }
-    } else if format == nil, let layout {
-      format = layout == .lines ? .jsonl : layout == .values ? .json : .etcd
-    } else if format == nil {
-      format = try Self.textFormat(&input, name: name, hasHeader: hasHeader)
+      try chooseFormat(given, name: name, key: keys.column)
+    } else {
+      try chooseFormat(given, name: name, hasHeader: hasHeader)
+    }
+    guard format == .csv || format == .tsv else {
+      guard hasQuotes == nil, hasHeader == nil || keys != nil else {
+        throw UsageError("--header and --quotes apply only to the formats csv and tsv")
+      }
+      guard json?.shape != .responses || format == .etcd else {
+        throw UsageError("the input is the output of etcdctl; use --format etcd")
+      }
+      return
+    }
+    let options = TableOptions(
+      isTabSeparated: format == .tsv, hasHeader: hasHeader, hasQuotes: hasQuotes, keys: keys)
+    let table = try TableReader(&input, options)
+    guard hasHeader != nil || table.schema.header != nil || table.schema.sample.isEmpty else {
+      throw TextError(
+        "the first row could be a header or a record; name the columns key and value, or use"
+          + " --header yes or --header no. To store each row as a JSON object, use --key COLUMN")
+    }
+    self.table = table
+  }
+
+  private mutating func chooseFormat(_ given: ImportFormat?, name: String, hasHeader: Bool?) throws
+  {
+    var shape: JSONInput.Shape? = given == .object ? .members : nil
+    if [nil, .json, .etcd, .consul].contains(given) {
+      shape = try JSONInput.shape(of: &input, key: nil, mayBeWrapped: !Self.isForRecords(name))
+    }
+    // A pipe can carry the error response of a failed command, and a file of failed records can
+    // consist of one object that lacks the fields of a record.
+    if shape == .members, given != .object,
+      given != nil || Self.isPipe(name) || Self.isForRecords(name)
+    {
+      shape = .values
+      alternative = .object
+    }
+    switch (given, shape) {
+    case (let given?, _): decoder.format = given
+    case (nil, .lines?): decoder.format = .jsonl
+    case (nil, .values?), (nil, .wrapped?): decoder.format = .json
+    case (nil, .responses?): decoder.format = .etcd
+    case (nil, .members?): decoder.format = .object
+    case (nil, nil):
+      decoder.format = try Self.textFormat(&input, name: name, hasHeader: hasHeader)
       let isTableByContent = format == .csv && hasHeader == nil && !name.hasSuffix(".csv")
       if isTableByContent, EnvSplitter.isEnvFile(name) { alternative = .env }
     }
-    decoder = RecordDecoder(format: format ?? .jsonl)
-    if format == .csv || format == .tsv {
-      table = try TableSchema(&input, isTabSeparated: format == .tsv, hasHeader: hasHeader)
-      if table?.isHeaderUnknown == true {
-        throw TextError(
-          "the first row could be a header or a record; name the columns key and value, or use"
-            + " --header yes or --header no. To store each row as a JSON object, use --key COLUMN")
-      }
-    } else if hasHeader != nil {
-      throw UsageError("--header applies only to the formats csv and tsv")
-    } else if layout == .responses, format != .etcd {
-      throw UsageError("the input is the output of etcdctl; use --format etcd")
-    }
-    splitter = JSONSplitter(layout ?? .lines)
-    self.input = input
+    if ![.csv, .tsv, .env].contains(format) { json = JSONInput(shape ?? .lines) }
   }
 
-  /// Reads an ordinary table, whose rows need no fields named key and value.
-  init(_ source: ImportInput, path: String, format: ImportFormat?, hasHeader: Bool?, keys: RowKeys)
-    throws
-  {
-    guard [nil, .csv, .tsv, .json, .jsonl].contains(format) else {
+  private mutating func chooseFormat(_ given: ImportFormat?, name: String, key: String) throws {
+    guard [nil, .csv, .tsv, .json, .jsonl].contains(given) else {
       throw UsageError("--key applies only to the formats csv, tsv, json and jsonl")
     }
-    guard hasHeader != false else { throw UsageError("--key needs a header with the column names") }
-    var input: ImportInput = source
-    let name: String = path.lowercased()
-    let layout: JSONSplitter.Layout? = [nil, .json].contains(format) ? try .detect(&input) : nil
     let isNamedForLines: Bool = name.hasSuffix(".jsonl") || name.hasSuffix(".ndjson")
-    let isJSON: Bool =
-      format.map { $0 == .json || $0 == .jsonl }
-      ?? (layout != nil || isNamedForLines || name.hasSuffix(".json"))
-    if isJSON {
-      // A damaged first line looks like the start of one large object, so the name decides.
-      let hasLines: Bool = layout != .values && isNamedForLines
-      splitter = JSONSplitter(layout == nil || layout == .lines || hasLines ? .lines : .values)
-      decoder = RecordDecoder(format: splitter.layout == .lines ? .jsonl : .json)
-    } else {
-      let isTabSeparated: Bool = format == .tsv || format == nil && name.hasSuffix(".tsv")
-      table = try TableSchema(
-        &input, isTabSeparated: isTabSeparated, hasHeader: hasHeader, keys: keys)
-      decoder = RecordDecoder(format: isTabSeparated ? .tsv : .csv)
+    var shape: JSONInput.Shape?
+    if given == nil || given == .json {
+      let mayBeWrapped: Bool = !isNamedForLines && !Self.isForRecords(name)
+      shape = try JSONInput.shape(of: &input, key: key, mayBeWrapped: mayBeWrapped)
     }
-    isDetected = false
-    rowKeys = keys
-    self.input = input
+    let isJSON: Bool =
+      given.map { $0 == .json || $0 == .jsonl }
+      ?? (shape != nil || isNamedForLines || name.hasSuffix(".json"))
+    guard isJSON else {
+      decoder.format = given ?? (name.hasSuffix(".tsv") ? .tsv : .csv)
+      return
+    }
+    // A damaged first line looks like the start of one large object, so the name decides.
+    if shape == .members { shape = isNamedForLines ? .lines : .values }
+    json = JSONInput(shape ?? .lines)
+    decoder.format = json?.shape == .lines ? .jsonl : .json
   }
 
   /// Whether `name` is standard input or a shell's process substitution.
@@ -156,14 +152,14 @@ struct ImportReader {
 
   /// Returns the next record, or `nil` at the end of the input. After an error, the rest of the
   /// input cannot be read.
-  mutating func next() throws -> ImportRecord? {
+  package mutating func next() throws -> ImportRecord? {
     while let (text, line, fields) = try nextFields() {
       if let record: ImportRecord = record(text, line: line, fields) { return record }
     }
-    if splitter.layout == .responses, !splitter.hasResponse, !hasObjects {
+    if json?.shape == .responses, json?.hasResponse == false, !hasObjects {
       throw TextError("no record was found; if each field is a key, use --format object")
     }
-    if splitter.isPartial, !allowsLoss {
+    if json?.isPartial == true, !allowsLoss {
       throw TextError.loss(
         "the etcd response has \"more\": true, so it lacks keys; run etcdctl without --limit",
         accepted: "accept a part of the keys")
@@ -171,14 +167,10 @@ struct ImportReader {
     return nil
   }
 
-  private typealias Fields = Result<[JSON.Member], TextError>
-
   private mutating func nextFields() throws -> (RecordText, line: Int, Fields)? {
     count += 1
-    if let table {
-      guard let row = try table.splitter.next(&input) else { return nil }
-      if row.isPadded { paddedCount += 1 }
-      return (row.text, row.line, Result { () throws(TextError) in try table.fields(of: row) })
+    if table != nil {
+      return try table?.next(&input).map { row, fields in (row.text, row.line, fields) }
     }
     if format == .env {
       guard let found = try EnvSplitter.next(&input) else { return nil }
@@ -188,8 +180,10 @@ struct ImportReader {
           + " value in single quotes", accepted: "store the text as it is")
       return (found.text, found.line, .failure(problem))
     }
-    guard let (text, line) = try splitter.next(&input) else { return nil }
-    let fields = Result { () throws(TextError) in try self.fields(of: text.bytes) }
+    guard let (text, piece) = try json?.next(&input) else { return nil }
+    let fields = Result { () throws(TextError) in
+      try self.fields(of: text.bytes, column: piece.column)
+    }
     if case .failure = fields {
       let startsObject = text.bytes.first { !$0.isWhitespace } == UInt8(ascii: "{")
       if startsObject || text.bytes.contains(0) { hasDamagedJSON = true }
@@ -199,22 +193,27 @@ struct ImportReader {
       if isDetected, format == .json { decoder.format = .of(firstRecord: first) }
       if format == .etcd, !first.contains(where: { $0.name == "value" }) {
         // etcd omits an empty value, and only a later value tells that from `--keys-only`.
-        let rest: [UInt8] = try input.lookahead(limit: RecordText.maximumBytes)
+        let unread = Array((json?.splitter.unread ?? []).prefix(RecordText.maximumBytes))
+        let rest = try unread + input.lookahead(limit: RecordText.maximumBytes - unread.count)
         decoder.hasValues = rest.indices.contains { rest[$0...].starts(with: #""value":"#.utf8) }
       }
     }
-    return (text, line, fields)
+    return (text, piece.line, fields)
   }
+
+  /// Whether a line can have several records.
+  private var hasOrdinals: Bool { json.map { $0.shape != .lines } ?? false }
 
   /// Returns `nil` for a record that is skipped.
   private mutating func record(_ text: RecordText, line: Int, _ fields: Fields) -> ImportRecord? {
     var key: Bytes?
-    let ordinal: Int? = splitter.layout == .lines ? nil : count
-    let decoded = Result { () throws(TextError) -> TransferLine? in
+    let ordinal: Int? = hasOrdinals ? count : nil
+    let decoded = Result { () throws(TextError) -> ImportLine? in
       guard !text.isOversized else {
         throw TextError(
           "the record is longer than \(Measure.grouped(RecordText.maximumBytes)) bytes; it was"
-            + " skipped and is not saved for a retry")
+            + " skipped and is not saved for a retry"
+            + (table == nil ? "" : ". A stray quote can join many rows"))
       }
       let members: [JSON.Member] = try fields.get()
       guard
@@ -223,13 +222,13 @@ struct ImportReader {
       key = own
       var value: [UInt8] = []
       if table == nil {
-        value = RecordDecoder.withoutWhitespace(text.bytes.drop { $0 != UInt8(ascii: "{") })
+        value = RecordDecoder.withoutWhitespace(text.bytes[...])
       } else {
         JSON.object(members).write(into: &value)
       }
-      return TransferLine(key: own, value: Bytes(value), expiry: nil)
+      return ImportLine(key: own, value: Bytes(value), expiryMilliseconds: nil)
     }
-    let content: Result<TransferLine, TextError>
+    let content: Result<ImportLine, TextError>
     switch decoded {
     case .success(nil): return nil
     case .success(let line?): content = .success(line)
@@ -240,16 +239,18 @@ struct ImportReader {
       text: text.isOversized ? nil : text.bytes, key: key, content: content)
   }
 
-  private func fields(of text: [UInt8]) throws(TextError) -> [JSON.Member] {
+  private func fields(of text: [UInt8], column: Int) throws(TextError) -> [JSON.Member] {
     let json: JSON
     do {
-      // Concatenated files can have a byte-order mark on any line.
-      json = try JSON(parsing: text.starts(with: "\u{FEFF}".utf8) ? Array(text[3...]) : text)
+      json = try JSON(parsing: text)
     } catch {
       let place = error.offset.map {
-        splitter.layout == .lines ? "column \($0 + 1): " : "byte \($0 + 1) of the record: "
+        hasOrdinals ? "byte \($0 + 1) of the record: " : "column \($0 + column): "
       }
       let cause = "; the record contains zero bytes, so it may be UTF-16: save the file as UTF-8"
+      guard text.contains(0) || String(validating: text, as: UTF8.self) != nil else {
+        throw .encoding(of: "the record")
+      }
       throw TextError(
         "invalid JSON (\(place ?? "")\(error.text))" + (text.contains(0) ? cause : ""))
     }
@@ -261,18 +262,15 @@ struct ImportReader {
   }
 
   /// The lines around the records in a file of failed records. They give it the input's format.
-  var framing: RetryFile.Framing {
-    if let table { return .init(prologue: table.prologue) }
-    guard splitter.layout != .lines else { return .init() }
+  package var framing: RecordFraming {
+    if let table { return .init(prologue: table.schema.prologue) }
+    guard hasOrdinals else { return .init() }
     return .init(prologue: [Array("[".utf8)], separator: Array(",".utf8), epilogue: Array("]".utf8))
   }
 
   /// The messages to print after the last record.
-  var warnings: [String] {
+  package var warnings: [String] {
     var warnings: [String] = []
-    if paddedCount > 0 {
-      warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
-    }
     if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
       warnings.append("no line is a JSON object; use --format csv, --format tsv or --format env")
     }
@@ -283,11 +281,23 @@ struct ImportReader {
     if alternative == .object || isDetected && lacksRecord && !decoder.hasValues {
       warnings.append("no record was found; if each field is a key, use --format object")
     }
+    if isDetected, json?.hasListMember == true {
+      warnings.append("an array of objects became one value; to store each object, use --key FIELD")
+    }
+    return notes + warnings.map { "warning: \($0)" }
+  }
+
+  /// How the input was understood, if that is not obvious.
+  private var notes: [String] {
+    var notes: [String] = table?.notes ?? []
+    if case .wrapped(let path, _)? = json?.shape {
+      let name: String = RowKeys.list([path.joined(separator: ".")])
+      notes.append("note: read the records in the array \(name), and ignored the fields around it")
+    }
     let source = decoder.hasConsulResponse ? .consul : format
     let isEncoded = source == .etcd || source == .consul
-    let note =
-      "read the input as the format \(source)" + (isEncoded ? " and decoded its base64 text" : "")
-    return (isDetected && (isEncoded || source == .env || source == .object) ? [note] : [])
-      + warnings.map { "warning: \($0)" }
+    guard isDetected, isEncoded || source == .env || source == .object else { return notes }
+    let decoding: String = isEncoded ? " and decoded its base64 text" : ""
+    return notes + ["read the input as the format \(source)\(decoding)"]
   }
 }

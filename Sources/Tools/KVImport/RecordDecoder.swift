@@ -1,9 +1,8 @@
 internal import KVBase
-internal import KVCommandLine
-internal import KVText
+package import KVText
 
-/// The values of `kvctl import --format`.
-enum ImportFormat: String, CaseIterable, Sendable {
+/// The values of the flag `--format`.
+package enum ImportFormat: String, CaseIterable, Sendable {
   case jsonl, json, etcd, consul, csv, tsv, env, object
 
   /// Returns the format of a JSON array or stream whose first record has these fields.
@@ -18,8 +17,13 @@ enum ImportFormat: String, CaseIterable, Sendable {
 extension TextError {
   /// The failure of input that cannot be stored as it was meant. `accepted` is the effect of
   /// `--allow-loss`.
-  static func loss(_ problem: String, accepted: String) -> TextError {
+  package static func loss(_ problem: String, accepted: String) -> TextError {
     TextError("\(problem), or use --allow-loss to \(accepted)")
+  }
+
+  static func encoding(of subject: String) -> TextError {
+    TextError(
+      "\(subject) is not valid UTF-8; name the file's encoding, as with --encoding windows-1252")
   }
 }
 
@@ -45,7 +49,7 @@ struct RecordDecoder {
   /// `source` is the record as it is written. Returns `nil` for a deletion that may be skipped.
   mutating func decode(
     _ fields: [JSON.Member], source: [UInt8], key: inout Bytes?
-  ) throws(TextError) -> TransferLine? {
+  ) throws(TextError) -> ImportLine? {
     let known = try collect(normalized(fields))
     let common = try Self.flag("base64", known.commonFlag)
     let isKeyEncoded = try Self.flag("key_base64", known.keyFlag) || common || format == .etcd
@@ -68,9 +72,9 @@ struct RecordDecoder {
     default:
       if !isValueEncoded { value = .text(Self.text(ofField: ["value", "Value"], in: source)) }
     }
-    return TransferLine(
+    return ImportLine(
       key: decodedKey, value: try bytes("value", value, isBase64: isValueEncoded),
-      expiry: try Self.expiry(known.expiry))
+      expiryMilliseconds: try Self.expiry(known.expiry))
   }
 
   private var isPlainJSON: Bool { format == .json || format == .jsonl }
@@ -105,7 +109,7 @@ struct RecordDecoder {
       if format == .etcd, names.contains("lease") {
         "the key would never expire; copy leases with 'kvctl etcd import'"
       } else if names.contains(where: { $0.lowercased() == "ttl" }) {
-        "the key would never expire; give its expiry time as \"\(TransferLine.expiryName)\""
+        "the key would never expire; give its expiry time as \"\(ImportLine.expiryName)\""
       } else if isPlainJSON, names == ["version"] {
         "if the records come from 'kvctl scan', which omits expiry times, use 'kvctl export'"
       } else if isForeign {
@@ -193,7 +197,7 @@ struct RecordDecoder {
       case ("key_base64", _): try set(&known.keyFlag)
       case ("value_base64", _): try set(&known.valueFlag)
       case ("base64", _): try set(&known.commonFlag)
-      case (TransferLine.expiryName, _): try set(&known.expiry)
+      case (ImportLine.expiryName, _): try set(&known.expiry)
       // `kvnode export` writes this field for the operator who reviews its output.
       case ("written_at_ms", _): break
       case ("create_revision", .etcd), ("mod_revision", .etcd), ("version", .etcd): break
@@ -235,20 +239,18 @@ struct RecordDecoder {
     return Bytes(bytes)
   }
 
-  private static func expiry(_ json: JSON?) throws(TextError) -> Expiry? {
+  private static func expiry(_ json: JSON?) throws(TextError) -> UInt64? {
     switch json {
     case nil, .null: return nil
     // In milliseconds, these times are before 1974, and the record would be left out as expired.
     case .integer(1_000_000_000..<100_000_000_000), .unsigned(1_000_000_000..<100_000_000_000):
       throw TextError(
-        "the field \"\(TransferLine.expiryName)\" seems to count seconds instead of milliseconds")
-    case .integer(let milliseconds) where milliseconds > 0:
-      return Expiry(milliseconds: UInt64(milliseconds))
-    case .unsigned(let milliseconds) where milliseconds > 0:
-      return Expiry(milliseconds: milliseconds)
+        "the field \"\(ImportLine.expiryName)\" seems to count seconds instead of milliseconds")
+    case .integer(let milliseconds) where milliseconds > 0: return UInt64(milliseconds)
+    case .unsigned(let milliseconds) where milliseconds > 0: return milliseconds
     default:
       throw TextError(
-        "the field \"\(TransferLine.expiryName)\" is not a time in milliseconds since 1970")
+        "the field \"\(ImportLine.expiryName)\" is not a time in milliseconds since 1970")
     }
   }
 }

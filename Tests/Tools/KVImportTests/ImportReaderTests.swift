@@ -1,9 +1,7 @@
 import KVBase
-import KVCommandLine
-import KVText
 import Testing
 
-@testable import kvctl
+@testable import KVImport
 
 /// The formats that `kvctl import` reads.
 @Suite struct ImportReaderTests {
@@ -72,12 +70,13 @@ import Testing
   private static let etcd = #"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1"#
 
   @Test(arguments: [
-    "\(a)\n\(b)\n", "\r\n\(a)\r\n \r\n\u{FEFF}\(b)", "[\(a),\(b)]", "[\n \(a) ,\n \(b),\n]\n",
+    "\(a)\n\(b)\n", "\r\n\(a)\r\n \r\n\(b)", "[\(a),\(b)]", "[\n \(a) ,\n \(b),\n]\n",
     "[\(a)]\n[]\n[\(b)]", "{\n \"key\": \"a\",\n \"value\": \"1\"\n}\n\(b)", "key,value\na,1\nb,2",
     "Value;KEY\r\n1;a\r\n;\r\n\r\n2;b\r\n", "key\tvalue\ra\t1\rb\t2\r",
     "sep=|\nkey|value\na|1\nb|2",
     "key, value\na, 1\nb , \"2\"\n", "\"key\",\"value\",\n\"a\",\"1\",\nb,2,\n",
-    "\(a)\r\(b)\r", "key,value,value_base64\na,MQ==,TRUE\nb,2,\n",
+    "\"key\", \"value\"\n\"a\", \"1\"\n\"b\", \"2\"\n", "key,value\na,1,\nb,2,,\n",
+    " key , value ,\na, 1,\nb, 2\n", "\(a)\r\(b)\r", "key,value,value_base64\na,MQ==,TRUE\nb,2,\n",
     #"{"key":"YQ==","value":"MQ==","base64":true,"written_at_ms":5}"# + "\n\(b)",
     #"{"key":"a","value":1}"# + "\n\(b)",
   ])
@@ -122,9 +121,9 @@ import Testing
   @Test func stringsMayContainBracketsAndQuotes() {
     #expect(read(#"[{"key":"]}\"","value":"\\"},\#(Self.b)]"#).records == [#"]}"=\"#, "b=2"])
     let table = "key,value\n\"a,\"\"x\"\"\",\"1\r\n2\"\nb,{\"c\":1}\nc\n"
-    #expect(
-      read(table).records
-        == ["a,\"x\"=1\r\n2", "b={\"c\":1}", "line 5: expected 2 columns, found 1"])
+    let records = read(table).records
+    #expect(records.dropLast() == ["a,\"x\"=1\r\n2", "b={\"c\":1}"])
+    #expect(records.last?.hasPrefix("line 5: expected 2 columns, found 1") == true)
   }
 
   @Test func contentDecidesBeforeTheExtension() {
@@ -221,7 +220,7 @@ import Testing
     }
     #expect(read("sep=;\na;1", "a.env").error.contains("--header"))
     for (text, path) in [
-      (#"{"name":"a","value":"1"}"#, "s"), (#"{"items":[\#(Self.a)]}"#, "s"),
+      (#"{"name":"a","value":"1"}"#, "s"), (#"{"items":[\#(Self.a)]}"#, "s.jsonl"),
       (#"{"a":1}"#, "in.json.failed"), ("a=1", "in.jsonl"),
     ] {
       #expect(read(text, path).records.map { $0.prefix(6) } == ["line 1"], "\(text)")
@@ -264,7 +263,7 @@ import Testing
   ])
   func oversizedAndInvalidTextFailsAlone(before: String, after: String) {
     let giant = [UInt8](repeating: 120, count: RecordText.maximumBytes)
-    for (value, problem) in [(giant, "is longer than"), ([0xF6], "not valid UTF-8")] {
+    for (value, problem) in [(giant, "is longer than"), ([0xF6], "--encoding")] {
       let records = read(before.utf8 + value + after.utf8, chunk: 1 << 18, "-", nil, nil).records
       #expect(records.count == 2 && records[0].contains(problem) && records[1] == "b=2")
     }
@@ -279,7 +278,28 @@ import Testing
     #expect(read("[\(Self.a) \(Self.b)]").error.contains("expected a comma"))
   }
 
+  @Test func anArrayInsideAnObjectHasTheRecords() {
+    let reading = read(#"{"count":2,"items":[\#(Self.a),\#(Self.b)],"tags":[{"x":1}]}"#)
+    #expect(reading.records == ["a=1", "b=2"] && reading.warnings.contains(#"array "items""#))
+    let two = read(#"{"x":[\#(Self.a)],"y":[\#(Self.b)]}"#)
+    #expect(two.records.isEmpty && two.error.contains(#""x", "y""#))
+    let flat = read(#"{"items":[{"id":1}]}"#, "s.json")
+    #expect(flat.records == [#"items=[{"id":1}]"#] && flat.warnings.contains("--key"))
+  }
+
+  @Test(arguments: [
+    "Title,\nkey,value\na,1\nb,2", "# key, and value\n#x\nkey;value\na;1\n#y\nb;2\n# end",
+    "sep=,\nkey,value\na,1\nsep=,\nb,2",
+  ])
+  func titlesAndCommentsAreSkippedWithANote(text: String) {
+    let reading = read(text)
+    #expect(reading.records == ["a=1", "b=2"] && reading.warnings.hasPrefix("note: skipped"))
+  }
+
   @Test func tablesWithoutAHeader() {
+    #expect(read("a,1,\n#b,2,", "t.csv", header: false).records == ["a=1", "#b=2"])
+    #expect(read("Title,\nname,data\na,1", header: true).error.contains("could be a title"))
+    #expect(read("name,data\na,1\nname,data\nb,2", header: true).records == ["a=1", "b=2"])
     #expect(read("a,1\nb,2", "t.CSV", header: false).records == ["a=1", "b=2"])
     #expect(read("a;1,5\nb;2", format: .csv, header: false).records == ["a=1,5", "b=2"])
     #expect(read("a\t1,5", "t.tsv", header: false).records == ["a=1,5"])
@@ -293,7 +313,7 @@ import Testing
     ("a;1,5\nb;2,5", "the delimiter could be ',' or ';'"), ("a,1,x", "neither a header"),
     ("name,value\na,1", "could be a header or a record"), ("key,value,Key", "more than one column"),
     ("colour,shade\na,1", "could be a header or a record"),
-    ("Title,\nkey,value\na,1", "line 2 looks like the header"),
+    ("b,2\nkey,value\na,1", "line 2 looks like the header, but line 1"),
     ("key,value\na,\"1\nb,2", "inside a quoted cell of the row on line 2"),
   ])
   func anAmbiguousTableIsRefused(text: String, cause: String) {
@@ -303,6 +323,7 @@ import Testing
 
   @Test(arguments: [
     ("a,1,5", "found 3"), ("a,\"1\"5", "closing quote"), ("key,value", "repeats the header"),
+    ("# a note, with a comma", "could be a comment"), ("a,\"x\nc,y\"", "--quotes no"),
   ])
   func anInvalidRowFailsAlone(row: String, problem: String) {
     let records = read("key,value\n\(row)\nb,2").records

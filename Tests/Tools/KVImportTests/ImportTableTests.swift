@@ -1,9 +1,7 @@
 import KVBase
-import KVCommandLine
-import KVText
 import Testing
 
-@testable import kvctl
+@testable import KVImport
 
 /// `kvctl import --key`, and the input that needs it.
 @Suite struct ImportTableTests {
@@ -91,7 +89,8 @@ import Testing
     ("no;name\n1;a\n", #"no column "id"; its columns are "no", "name""#),
     ("id,a,a\n1,2,3\n", #"more than one column named "a""#),
     ("Id,ID\n1,2\n", #"more than one column named "id""#),
-    ("Users\nid,name\n1,a\n", "line 2 looks like the header"),
+    ("0,b\nid,name\n1,a\n", "line 2 looks like the header"),
+    ("id,,\n,,\nno,a,b\n1,2,3\n", "line 1 could be a title or the header"),
     ("id,name\n1\n", "line 2: expected 2 columns, found 1"),
     ("id,name\n1,a,b\n", "line 2: expected 2 columns, found 3"),
   ])
@@ -107,21 +106,52 @@ import Testing
     #expect(read("{\"id\":1}\n{\"id\":2}\n", path, key: nil).contains { $0.contains("--key") })
   }
 
-  @Test(
-    arguments: [
-      ([0x50, 0x4B, 3, 4, 20, 0], "workbook"), ([0x1F, 0x8B, 8, 0], "zcat"),
-      ([0x7F, 0x45, 2, 0, 0, 0, 0], "binary file"), ([0, 0, 0, 0] + Array("\n{}".utf8), nil),
-      ([UInt8](repeating: 0, count: 16) + [0xED, 0xDA, 0x0C, 0xED, 2], "etcd snapshot"),
-      (Array("REDIS0011".utf8) + [0xFA, 9], "Redis dump"), (Array("REDIS0011,a\nPAR1,é".utf8), nil),
-      (Array("key,value\nbin,\u{1}\0\0\0x\n".utf8), nil), (Array("\0\0\0\u{1},v\n".utf8), nil),
-      (Array("REDIS0_HOST=h\nCOLOR=\u{1B}[1m\n".utf8), nil),
-      (Array("PAR1,".utf8) + [0xE9, 10], nil),
-      (Array("PAR1".utf8) + [0x15, 4], "Parquet"), (Array("BZh91AY&SY".utf8) + [10, 3], "bzcat"),
-      ([0x89, 0x50, 0x4E, 0x47, 13, 10, 0x1A, 10, 0, 0, 0, 13, 0, 0, 1], "binary file"),
-    ] as [([UInt8], String?)])
-  func aBinaryFileIsNamed(start: [UInt8], name: String?) {
-    var message: String?
-    do { try BinaryInput.check(start, name: "f") } catch { message = error.description }
-    #expect(name.map { message?.contains($0) == true } ?? (message == nil))
+  private static let rows = [#"1 {"id":"1","a":"x","b":"y"}"#, #"2 {"id":"2","a":"z","b":""}"#]
+
+  @Test(arguments: [
+    ("List,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"), ("id,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
+    ("id\nid;a;b\n1;x;y\n2;z;\n", "skipped"), ("Date,today\n\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
+    ("# by a, id\nid,a,b\n1,x,y\n# more\n2,z,\n#end\n", "skipped"),
+    ("id,a,b\n1,x,y\nID,a,b\n2,z,\n", "skipped"), ("id,a,b\n1,x,y\n2,z\n", "missing cells"),
+    (#"{"n":2,"d":{"r":[{"id":"1","a":"x","b":"y"},{"id":"2","a":"z","b":""}]}}"#, #""d.r""#),
+  ])
+  func aTableWithMoreAroundItHasTheSameRecords(text: String, note: String) {
+    let found = read(text)
+    #expect(found.dropLast() == Self.rows[...] && found.last?.contains(note) == true, "\(found)")
+  }
+
+  @Test(arguments: [
+    ("Source: census,,\n", "line 4: the row looks like a note"),
+    (",,\nTotal,,\n", "line 5: the row looks like a note"),
+    ("a,id,b\nx,3,y\n", "line 4 looks like the header of a table with other columns"),
+    ("id,a,b,c\n3,x,y,z\n", "line 4 looks like the header of a table with other columns"),
+    ("3,first\nsecond,y\n", "unquoted line break"),
+    ("3,x,\"y\n4,x,y\n5,x,12\"\n", "line 4: a quoted cell, up to line 6"),
+  ])
+  func doubtfulRowsAreNotStored(rest: String, problem: String) {
+    let found = read("id,a,b\n1,x,y\n2,z,\n" + rest)
+    #expect(found.starts(with: Self.rows) && found.count > 2, "\(found)")
+    #expect(found.dropFirst(2).allSatisfy { $0.contains(problem) }, "\(found)")
+  }
+
+  @Test(arguments: [
+    "id,a\n1,\"12 High Street\nLondon, UK\"\n", "id,a\n1,\"{\n\"\"b\"\": 1,\n\"\"c\"\": 2}\"\n",
+    "\"id\",\"a\"\n1,\"x\n2,y\"\n", ",id\n0,a\n", "#,id\n0,id\n", "id,a\n#fff,white\n",
+  ])
+  func anOrdinaryRowIsNotDoubted(text: String) {
+    let found = read(text)
+    #expect(found.count == 1 && found[0].hasSuffix("\"}"), "\(found)")
+  }
+
+  @Test func aLargeArrayInsideAnObjectIsNotBuffered() throws {
+    let row = Array((#"{"id":1,"a":""# + String(repeating: "x", count: 1 << 20) + "\"},").utf8)
+    var chunks = 0
+    let input = ImportInput(Array(#"{"items":["#.utf8)) {
+      chunks += 1
+      return row
+    }
+    var reader = try ImportReader(
+      input, path: "-", format: nil, hasHeader: nil, keys: RowKeys(column: "id"))
+    #expect(try reader.next()?.key == "1" && chunks * row.count < 2 * RecordText.maximumBytes)
   }
 }

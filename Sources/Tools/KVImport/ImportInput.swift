@@ -5,8 +5,13 @@ struct RecordText {
   /// Leaves room for a value of the maximum size in which every byte is a JSON escape sequence.
   static let maximumBytes = Limits.commandBytes * 4
 
-  private(set) var bytes: [UInt8] = []
-  private(set) var isOversized = false
+  private(set) var bytes: [UInt8]
+  private(set) var isOversized: Bool
+
+  init(bytes: [UInt8] = [], isOversized: Bool = false) {
+    self.bytes = bytes
+    self.isOversized = isOversized
+  }
 
   mutating func append(_ other: RecordText) {
     isOversized = isOversized || other.isOversized
@@ -20,7 +25,7 @@ struct RecordText {
 }
 
 /// The bytes of an import, read in chunks, with a limited lookahead and the current line number.
-struct ImportInput {
+package struct ImportInput {
   /// The number of bytes from which formats and delimiters are detected.
   static let lookaheadBytes = 64 << 10
 
@@ -31,16 +36,28 @@ struct ImportInput {
   var line = 1
 
   /// The input is `bytes`, followed by the results of `read` until it returns `nil`.
-  init(_ bytes: [UInt8] = [], read: @escaping () throws -> [UInt8]? = { nil }) {
+  package init(_ bytes: [UInt8] = [], read: @escaping () throws -> [UInt8]? = { nil }) {
     self.bytes = bytes
     self.read = read
   }
 
   private mutating func fill() throws -> Bool {
     guard let chunk = try read() else { return false }
-    bytes = at == bytes.count ? chunk : bytes[at...] + chunk
+    if at == bytes.count {
+      bytes = chunk
+    } else {
+      bytes.removeFirst(at)
+      bytes += chunk
+    }
     at = 0
     return true
+  }
+
+  /// Consumes the next bytes without counting their lines. Returns `nil` at the end of the input.
+  mutating func nextChunk() throws -> [UInt8]? {
+    guard try peek() != nil else { return nil }
+    defer { at = bytes.count }
+    return at == 0 ? bytes : Array(bytes[at...])
   }
 
   /// Returns the next byte without consuming it, or `nil` at the end of the input.
@@ -81,15 +98,4 @@ struct ImportInput {
     while bytes.count - at < limit, !isEnough(bytes[at...]), try fill() {}
     return Array(bytes[at...].prefix(limit))
   }
-}
-
-extension UInt8 {
-  static var lineFeed: UInt8 { 10 }
-  static var carriageReturn: UInt8 { 13 }
-  static var tab: UInt8 { 9 }
-  static var space: UInt8 { 32 }
-  static var quote: UInt8 { 34 }
-
-  var isLineBreak: Bool { self == .lineFeed || self == .carriageReturn }
-  var isWhitespace: Bool { self == .space || self == .tab || isLineBreak }
 }

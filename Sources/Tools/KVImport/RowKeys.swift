@@ -1,9 +1,9 @@
-internal import KVBase
+package import KVBase
 internal import KVCommandLine
 internal import KVText
 
-/// Finds the key of each row of an ordinary table, as `kvctl import --key` does.
-struct RowKeys {
+/// Finds the key of each row of an ordinary table, for the flag `--key`.
+package struct RowKeys {
   let column: String
   private let prefix: Bytes
   /// The number of keys whose repetition is detected. Their hashes take up to 512 MiB. Further rows
@@ -13,7 +13,7 @@ struct RowKeys {
   /// The first line and the position of each key, by its hash.
   private var places: [UInt64: (line: UInt32, ordinal: UInt32)] = [:]
 
-  init(column: String, prefix: Bytes = Bytes()) {
+  package init(column: String, prefix: Bytes = Bytes()) {
     self.column = column
     self.prefix = prefix
   }

@@ -38,7 +38,7 @@ enum EnvSplitter {
     let isCut = start.count == ImportInput.lookaheadBytes
     let end = isCut ? start.lastIndex(where: \.isLineBreak) : nil
     let sample = Array(start[..<(end ?? start.count)])
-    let rows = TableSchema.rowValidity(sample)
+    let rows = TableReader.rowValidity(sample)
     if hasOnlyAssignments(sample, isCut: isCut) {
       return rows.map { $0.isEmpty || $0.contains(false) } ?? true
     }
@@ -96,13 +96,15 @@ enum EnvSplitter {
     guard try skip(equals, &found, &input), let name else {
       _ = try read(&found, &input) { !$0.isLineBreak }
       found.fields = .failure(
-        TextError("expected NAME=VALUE, with letters, digits and _ . - / : in the name"))
+        String(validating: found.text.bytes, as: UTF8.self) == nil
+          ? .encoding(of: "the line")
+          : TextError("expected NAME=VALUE, with letters, digits and _ . - / : in the name"))
       return found
     }
     let value = try value(&found, &input)
     found.fields = Result { () throws(TextError) in
       guard let text = String(validating: try value.get(), as: UTF8.self) else {
-        throw TextError("the value is not valid UTF-8; save the file as UTF-8")
+        throw .encoding(of: "the value")
       }
       return [.init("key", .text(name)), .init("value", .text(text))]
     }
