@@ -201,7 +201,7 @@ enum EnvSplitter {
     -> Bool
   {
     guard try input.skip(byte) else { return false }
-    found.text.append([byte])
+    found.text.append(byte)
     return true
   }
 }

@@ -18,6 +18,11 @@ struct RecordText {
     append(other.bytes[...])
   }
 
+  mutating func append(_ byte: UInt8) {
+    isOversized = isOversized || bytes.count == Self.maximumBytes
+    if isOversized { bytes = [] } else { bytes.append(byte) }
+  }
+
   mutating func append(_ more: ArraySlice<UInt8>) {
     isOversized = isOversized || bytes.count + more.count > Self.maximumBytes
     if isOversized { bytes = [] } else { bytes += more }

@@ -17,6 +17,8 @@ package struct ImportReader {
   private let isDetected: Bool
   /// The format that the input may have instead of the one in which it is read.
   private var alternative: ImportFormat?
+  /// Whether a line can have several records.
+  private var hasOrdinals = false
   private var count = 0
   private var hasObjects = false
   /// Whether a line that is not a JSON object has a more likely cause than a wrong format.
@@ -56,6 +58,7 @@ package struct ImportReader {
     } else {
       try chooseFormat(given, name: name, hasHeader: hasHeader)
     }
+    hasOrdinals = json != nil && json?.shape != .lines
     guard format == .csv || format == .tsv else {
       guard hasQuotes == nil, hasHeader == nil || keys != nil else {
         throw UsageError("--header and --quotes apply only to the formats csv and tsv")
@@ -169,8 +172,9 @@ package struct ImportReader {
 
   private mutating func nextFields() throws -> (RecordText, line: Int, Fields)? {
     count += 1
-    if table != nil {
-      return try table?.next(&input).map { row, fields in (row.text, row.line, fields) }
+    if format == .csv || format == .tsv {
+      guard let (row, fields) = try table?.next(&input) else { return nil }
+      return (row.text, row.line, fields)
     }
     if format == .env {
       guard let found = try EnvSplitter.next(&input) else { return nil }
@@ -201,8 +205,7 @@ package struct ImportReader {
     return (text, piece.line, fields)
   }
 
-  /// Whether a line can have several records.
-  private var hasOrdinals: Bool { json.map { $0.shape != .lines } ?? false }
+  private var isJSON: Bool { format == .json || format == .jsonl }
 
   /// Returns `nil` for a record that is skipped.
   private mutating func record(_ text: RecordText, line: Int, _ fields: Fields) -> ImportRecord? {
@@ -221,7 +224,7 @@ package struct ImportReader {
       else { return try decoder.decode(members, source: text.bytes, key: &key) }
       key = own
       var value: [UInt8] = []
-      if table == nil {
+      if isJSON {
         value = RecordDecoder.withoutWhitespace(text.bytes[...])
       } else {
         JSON.object(members).write(into: &value)

@@ -58,7 +58,7 @@ struct JSONInput {
         // As a record, the member is decoded and saved for a retry like any other.
         var record = RecordText(bytes: #"{"key":"#.utf8 + name + #","value":"#.utf8)
         record.append(text)
-        record.append([UInt8(ascii: "}")])
+        record.append(UInt8(ascii: "}"))
         return (record, piece)
       }
     }

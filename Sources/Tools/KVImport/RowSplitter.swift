@@ -10,6 +10,8 @@ struct RowSplitter {
     var text = RecordText()
     /// Incomplete if the row is oversized.
     var cells: [[UInt8]] = []
+    /// The number of cells that are not blank.
+    var filledCount = 0
     var problem: String?
     /// Whether an unquoted cell starts or ends with a space.
     var isPadded = false
@@ -24,12 +26,16 @@ struct RowSplitter {
     var names: [String] { titles.map { $0.lowercased() } }
 
     var isText: Bool { cells.allSatisfy { String(validating: $0, as: UTF8.self) != nil } }
-    var filledCount: Int { cells.count { !$0.allSatisfy(\.isWhitespace) } }
     var hasOnlyFirstCell: Bool { filledCount == 1 && !cells[0].allSatisfy(\.isWhitespace) }
 
     /// Whether the row starts like a comment. A lone `#` is the name of a column of numbers.
     var startsWithHash: Bool {
       text.bytes.first == UInt8(ascii: "#") && (cells.count < 2 || cells[0].count > 1)
+    }
+
+    mutating func add(_ cell: [UInt8]) {
+      if cell.contains(where: { !$0.isWhitespace }) { filledCount += 1 }
+      cells.append(cell)
     }
 
     /// Whether the row has this many cells, apart from further empty ones.
@@ -57,15 +63,14 @@ struct RowSplitter {
         if row.cells.count == Self.maximumCells {
           row.problem = "the row has more than \(Self.maximumCells) columns"
         } else if !row.text.isOversized {
-          row.cells.append(cell)
+          row.add(cell)
         }
         guard try skip(delimiter, &row, &input) else { break }
       }
       row.hasLineEnding = try input.peek() != nil
       let hasReturn = try input.skip(.carriageReturn)
       if try !input.skip(.lineFeed), hasReturn { input.line += 1 }
-      let isBlank = row.cells.allSatisfy { $0.allSatisfy(\.isWhitespace) }
-      if !isBlank || row.text.isOversized || row.problem != nil { return row }
+      if row.filledCount > 0 || row.text.isOversized || row.problem != nil { return row }
       followsBlankRow = true
     }
     return nil
@@ -101,7 +106,7 @@ struct RowSplitter {
             + " use --quotes no if quotes are ordinary text in this file")
       }
       guard try skip(.quote, &row, &input) else { break }
-      cell.append([.quote])
+      cell.append(.quote)
     }
     while trimsSpaces, try skip(.space, &row, &input) {}
     if let byte = try input.peek(), byte != delimiter, !byte.isLineBreak {
@@ -115,7 +120,7 @@ struct RowSplitter {
 
   private func skip(_ byte: UInt8, _ row: inout Row, _ input: inout ImportInput) throws -> Bool {
     guard try input.skip(byte) else { return false }
-    row.text.append([byte])
+    row.text.append(byte)
     return true
   }
 }

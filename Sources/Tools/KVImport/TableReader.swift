@@ -9,6 +9,9 @@ struct TableReader {
 
   /// A longer block at the end of a table counts as records.
   private static let maximumFooterRows = 10
+  private static let totals: [[UInt8]] = ["total", "totals", "total:", "grand total", "sum"].map {
+    Array($0.utf8)
+  }
 
   let schema: TableSchema
   private let options: TableOptions
@@ -27,7 +30,7 @@ struct TableReader {
   private var short = Tally()
   private var paddedCount = 0
 
-  /// What tells a footer from the records above it.
+  /// The properties of the records so far, which distinguish a footer from them.
   private struct EarlierRows {
     var leastFilledCount: Int?
     var hasBlankRow = false
@@ -118,31 +121,41 @@ struct TableReader {
 
   // MARK: Rows that are no records
 
-  /// Fails the rows of a footer, such as a source or a total. They end a table, and have fewer
-  /// cells than any record.
+  /// Fails a footer, such as a source or a total, and the title of a further table. Such rows have
+  /// empty cells, and precede the end of the input or a header.
   private mutating func nextRow(_ input: inout ImportInput) throws -> Row? {
     guard ahead.isEmpty else { return ahead.removeFirst() }
     guard let row = try schema.splitter.next(&input) else { return nil }
-    guard let least = earlier.leastFilledCount, row.filledCount < least else { return row }
-    let isProse: Bool =
-      row.hasOnlyFirstCell && row.cells[0].contains(.space)
-      && (width > 2 || !earlier.hasSpaceInFirstCell)
-    guard isProse || row.followsBlankRow && !earlier.hasBlankRow else { return row }
+    guard let least = earlier.leastFilledCount, !row.startsWithHash, row.filledCount < width
+    else { return row }
+    let isFooter: Bool = startsFooter(row, least: least)
+    guard isFooter || least > 1 && row.hasOnlyFirstCell else { return row }
     ahead = [row]
     var following = try schema.splitter.next(&input)
     while let next = following, next.filledCount < least, ahead.count < Self.maximumFooterRows {
       ahead.append(next)
       following = try schema.splitter.next(&input)
     }
-    if following.map({ kind(of: $0) != .record }) ?? true {
+    if following.map({ kind(of: $0) != .record }) ?? isFooter {
       for at in ahead.indices where ahead[at].problem == nil {
         ahead[at].problem =
-          "the row looks like a note below the table; remove it, or import it without the rows"
+          "the row looks like a note, a total or a title; remove it, or import it without the rows"
           + " above it if it is a record"
       }
     }
     if let following { ahead.append(following) }
     return ahead.removeFirst()
+  }
+
+  private func startsFooter(_ row: Row, least: Int) -> Bool {
+    guard !row.text.isOversized else { return false }
+    if Self.totals.contains(where: { $0.elementsEqual(row.cells[0]) { $0 | 32 == $1 | 32 } }) {
+      return true
+    }
+    let isProse: Bool =
+      row.hasOnlyFirstCell && row.cells[0].contains(.space)
+      && (width > 2 || !earlier.hasSpaceInFirstCell)
+    return row.filledCount < least && (isProse || row.followsBlankRow && !earlier.hasBlankRow)
   }
 
   private enum Kind { case record, sameHeader, otherHeader }
@@ -169,6 +182,7 @@ struct TableReader {
       if row.cells.count < width, !text.contains(where: \.isLineBreak) { return true }
       row.problem = "the row could be a comment or a record; remove it, or quote its first cell"
     }
+    if schema.titles.contains(where: { $0.text.bytes == text }) { return true }
     if text.count < 8, TableSchema.declaredDelimiter(text) == schema.splitter.delimiter {
       return true
     }
@@ -203,8 +217,9 @@ struct TableReader {
     let allowsSpaces: Bool = delimiter == .tab || schema.splitter.trimsSpaces
     let areRows: [Bool] = row.text.bytes.split(whereSeparator: \.isLineBreak).map { line in
       var plain = Row(line: 0)
-      plain.cells = line.split(separator: delimiter, omittingEmptySubsequences: false)
-        .map { Array($0) }
+      for cell in line.split(separator: delimiter, omittingEmptySubsequences: false) {
+        plain.add(Array(cell))
+      }
       // A space after a comma is a sign of prose.
       return plain.fits(columns: width) && plain.filledCount >= min(2, width)
         && (allowsSpaces || !plain.cells.dropFirst().contains { $0.first == .space })
@@ -243,11 +258,17 @@ struct TableReader {
           + " if quotes are ordinary text in this file, or --quotes yes if the cell is correct")
     }
     try checkWidth(of: row)
+    let isKeyed: Bool = options.keys != nil
     var fields: [JSON.Member] = []
+    fields.reserveCapacity(width)
     for (at, name) in schema.columns.enumerated() {
-      guard let text = at < row.cells.count ? String(validating: row.cells[at], as: UTF8.self) : ""
-      else { throw .encoding(of: "the row") }
-      if options.keys != nil {
+      let cell: [UInt8] = at < row.cells.count ? row.cells[at] : []
+      // This initializer is faster than the validating one, and replaces invalid bytes.
+      let text = String(decoding: cell, as: UTF8.self)
+      guard cell.allSatisfy({ $0 < 0x80 }) || text.utf8.elementsEqual(cell) else {
+        throw .encoding(of: "the row")
+      }
+      if isKeyed {
         if !text.isEmpty || !schema.unnamed.contains(at) { fields.append(.init(name, .text(text))) }
       } else if name == "key" || name == "value" {
         fields.append(.init(name, .text(text)))

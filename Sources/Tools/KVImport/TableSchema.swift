@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVText
 
-/// What the flags of an import state about a table.
+/// The flags of an import that concern a table.
 struct TableOptions {
   var isTabSeparated: Bool = false
   var hasHeader: Bool?
@@ -97,9 +97,19 @@ package struct TableSchema {
     let trimmed: [Sample] = options.hasHeader == false ? [] : samples(trimsSpaces: true)
     if let (sample, index) = try Self.findHeader(in: trimmed, options) {
       try skip(index, of: sample, &input)
-      try readHeader(&input, options)
+      if let row = try splitter.next(&input) { try adoptHeader(row, options) }
     } else if let keys = options.keys {
-      try Self.refuseRows(in: trimmed, lacking: keys)
+      // The header may be longer than the lookahead.
+      let widths: [Int] = trimmed.map { $0.rows.first?.cells.count ?? 0 }
+      for (sample, width) in zip(trimmed, widths) where width == widths.max() {
+        splitter = sample.splitter
+      }
+      if let row = try splitter.next(&input) {
+        guard options.isHeader(row) else {
+          throw Self.missing(keys.column, in: Self.widestRow(in: trimmed) ?? row)
+        }
+        try adoptHeader(row, options)
+      }
     } else {
       try readTwoColumns(&input, samples(trimsSpaces: false), hasHeader: options.hasHeader)
     }
@@ -165,8 +175,7 @@ package struct TableSchema {
     return (sample, index)
   }
 
-  private mutating func readHeader(_ input: inout ImportInput, _ options: TableOptions) throws {
-    guard let row: Row = try splitter.next(&input) else { return }
+  private mutating func adoptHeader(_ row: Row, _ options: TableOptions) throws {
     if let problem: String = row.problem { throw TextError("line \(row.line): \(problem)") }
     splitter.trimsSpaces = row.isSpaced == true
     let names: [String] = options.keys == nil ? row.names : row.titles
@@ -197,11 +206,10 @@ package struct TableSchema {
     return rows.max { $0.cells.count < $1.cells.count }
   }
 
-  private static func refuseRows(in samples: [Sample], lacking keys: RowKeys) throws {
-    guard let row: Row = widestRow(in: samples) else { return }
-    guard row.isText else { throw TextError.encoding(of: "the header") }
-    throw TextError(
-      "the table has no column \(RowKeys.list([keys.column])); its columns are"
+  private static func missing(_ column: String, in row: Row) -> TextError {
+    guard row.isText else { return .encoding(of: "the header") }
+    return TextError(
+      "the table has no column \(RowKeys.list([column])); its columns are"
         + " \(RowKeys.list(row.titles))")
   }
 

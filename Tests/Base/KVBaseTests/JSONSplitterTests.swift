@@ -46,7 +46,8 @@ import Testing
       let (layout, text, _) = Self.cases[round % Self.cases.count]
       var bytes = Array(text.utf8)
       for _ in 0..<random.below(3) {
-        bytes[Int(random.below(UInt64(bytes.count)))] = marks[Int(random.below(UInt64(marks.count)))]
+        bytes[Int(random.below(UInt64(bytes.count)))] =
+          marks[Int(random.below(UInt64(marks.count)))]
       }
       let pieces = split(bytes, layout, chunk: 1 + Int(random.below(5)))
       #expect(pieces == split(bytes, layout, chunk: .max), "round \(round)")

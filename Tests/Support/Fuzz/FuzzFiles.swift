@@ -13,7 +13,8 @@ extension FuzzTarget {
   ]
 
   private static let tables: [String] = [
-    "key,value\na,1\n\"b\",\"2\n3,\"\"4\"\n", "Title;;\r\n;;\r\nkey; value; note\r\na; 1\r\n\r\nSum",
+    "key,value\na,1\n\"b\",\"2\n3,\"\"4\"\n",
+    "Title;;\r\n;;\r\nkey; value; note\r\na; 1\r\n\r\nSum",
     "sep=\t\n# c\nkey\tvalue\t\na\t1\t\nkey\tvalue\t\n",
   ]
   private static let jsonRecords: [String] = [

@@ -23,7 +23,9 @@ import Testing
   }
 
   private static func write(_ records: [Record], as form: Form) -> [UInt8] {
-    let objects = records.map { JSON.object(["key": .text($0.key), "value": .text($0.value)]).line }
+    let objects = records.map {
+      JSON.object(["key": .text($0.key), "value": .text($0.value)]).line
+    }
     let array = "[\n" + objects.joined(separator: ",\n") + "]"
     func table(_ delimiter: String) -> String {
       "key\(delimiter)value\r\n"

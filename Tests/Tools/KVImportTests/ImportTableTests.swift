@@ -109,10 +109,13 @@ import Testing
   private static let rows = [#"1 {"id":"1","a":"x","b":"y"}"#, #"2 {"id":"2","a":"z","b":""}"#]
 
   @Test(arguments: [
-    ("List,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"), ("id,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
+    ("List,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
+    ("id,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
     ("id\nid;a;b\n1;x;y\n2;z;\n", "skipped"), ("Date,today\n\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
     ("# by a, id\nid,a,b\n1,x,y\n# more\n2,z,\n#end\n", "skipped"),
-    ("id,a,b\n1,x,y\nID,a,b\n2,z,\n", "skipped"), ("id,a,b\n1,x,y\n2,z\n", "missing cells"),
+    ("id,a,b\n1,x,y\nID,a,b\n2,z,\n", "skipped"),
+    ("T,,\nid,a,b\n1,x,y\nT,,\nid,a,b\n2,z,\n", "skipped"),
+    ("id,a,b\n1,x,y\n2,z\n", "missing cells"),
     (#"{"n":2,"d":{"r":[{"id":"1","a":"x","b":"y"},{"id":"2","a":"z","b":""}]}}"#, #""d.r""#),
   ])
   func aTableWithMoreAroundItHasTheSameRecords(text: String, note: String) {
@@ -122,7 +125,9 @@ import Testing
 
   @Test(arguments: [
     ("Source: census,,\n", "line 4: the row looks like a note"),
-    (",,\nTotal,,\n", "line 5: the row looks like a note"),
+    (",,\nCensus,,\n", "line 5: the row looks like a note"),
+    ("Total,,12\n", "line 4: the row looks like a note, a total"),
+    ("Second,,\n,,\nid,a,b\n", "line 4: the row looks like a note, a total or a title"),
     ("a,id,b\nx,3,y\n", "line 4 looks like the header of a table with other columns"),
     ("id,a,b,c\n3,x,y,z\n", "line 4 looks like the header of a table with other columns"),
     ("3,first\nsecond,y\n", "unquoted line break"),
@@ -130,8 +135,11 @@ import Testing
   ])
   func doubtfulRowsAreNotStored(rest: String, problem: String) {
     let found = read("id,a,b\n1,x,y\n2,z,\n" + rest)
-    #expect(found.starts(with: Self.rows) && found.count > 2, "\(found)")
-    #expect(found.dropFirst(2).allSatisfy { $0.contains(problem) }, "\(found)")
+    #expect(
+      found.starts(with: Self.rows) && found.dropFirst(2).first?.contains(problem) == true,
+      "\(found)")
+    #expect(
+      found.dropFirst(2).allSatisfy { $0.contains(problem) || $0.hasPrefix("note: ") }, "\(found)")
   }
 
   @Test(arguments: [
@@ -141,6 +149,11 @@ import Testing
   func anOrdinaryRowIsNotDoubted(text: String) {
     let found = read(text)
     #expect(found.count == 1 && found[0].hasSuffix("\"}"), "\(found)")
+  }
+
+  @Test func aHeaderMayBeLongerThanTheLookahead() {
+    let name = String(repeating: "x", count: ImportInput.lookaheadBytes)
+    #expect(read("a;\(name);id\n1;2;3\n") == [#"3 {"a":"1","\#(name)":"2","id":"3"}"#])
   }
 
   @Test func aLargeArrayInsideAnObjectIsNotBuffered() throws {

@@ -20,6 +20,9 @@ package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
 /// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. Invalid input
 /// throws a `JSONError` and never traps. Nesting is bounded, so that no input can overflow the
 /// stack.
+///
+/// json-c 0.16 cannot replace it. That library is slower, gives no position for a value, and
+/// silently clamps integers to 64 bits, drops duplicate names and cuts a name at a NUL.
 @usableFromInline
 package struct JSONCursor {
   @usableFromInline package let bytes: [UInt8]
@@ -47,8 +50,14 @@ package struct JSONCursor {
   // MARK: Tokens
 
   /// Skips whitespace and returns the next byte without consuming it, or `nil` at the end.
-  @inlinable
+  @inlinable @inline(__always)
   package mutating func peek() -> UInt8? {
+    // Compact JSON has no whitespace, and then needs no call.
+    at < end && bytes[at] > .space ? bytes[at] : peekAfterWhitespace()
+  }
+
+  @usableFromInline
+  mutating func peekAfterWhitespace() -> UInt8? {
     while at < end {
       let byte = bytes[at]
       guard byte.isWhitespace else { return byte }

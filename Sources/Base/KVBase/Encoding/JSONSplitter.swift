@@ -1,5 +1,7 @@
-/// Finds the records in JSON input of any size, which arrives in chunks. It follows only strings and
-/// brackets, and leaves the syntax inside a record to `JSONCursor`, so that a malformed record
+internal import Glibc
+
+/// Finds the records in JSON input of any size, which arrives in chunks. It follows only strings
+/// and brackets, and leaves the syntax inside a record to `JSONCursor`, so that a malformed record
 /// usually fails alone. It keeps one chunk and at most one incomplete record.
 package struct JSONSplitter {
   package enum Layout: Hashable, Sendable {
@@ -44,6 +46,7 @@ package struct JSONSplitter {
   private enum Expected { case item, comma, colon, value, end }
 
   package let layout: Layout
+  private let hasLines: Bool
   private let maximumBytes: Int
   private var chunk: [UInt8] = []
   private var at = 0
@@ -62,6 +65,7 @@ package struct JSONSplitter {
 
   package init(_ layout: Layout, maximumBytes: Int) {
     self.layout = layout
+    hasLines = layout == .lines
     self.maximumBytes = maximumBytes
   }
 
@@ -80,12 +84,15 @@ package struct JSONSplitter {
   /// the limit, and its rest is skipped.
   package mutating func next() throws(Problem) -> Piece? {
     while true {
-      if current == nil {
+      var piece: Piece
+      if let incomplete = current.take() {
+        piece = incomplete
+      } else {
         guard try skipToPiece() else { return nil }
-        current = Piece(name: name.take(), line: line, column: at - lineStart + 1)
+        piece = Piece(name: name.take(), line: line, column: at - lineStart + 1)
         extent = ValueExtent()
       }
-      guard let piece = try readPiece() else {
+      guard try read(&piece) else {
         if current == nil { continue }
         return nil
       }
@@ -140,7 +147,7 @@ package struct JSONSplitter {
   }
 
   private mutating func consumeAtTop(_ byte: UInt8) throws(Problem) -> Bool {
-    if case .lines = layout { return false }
+    if hasLines { return false }
     guard expected != .end else { throw problem("unexpected data after the end of the array") }
     switch (Unicode.Scalar(byte), layout) {
     case ("{", .members): enter(byte)
@@ -169,9 +176,8 @@ package struct JSONSplitter {
     name = nil
   }
 
-  /// Reads the current piece up to its end or that of the chunk.
-  private mutating func readPiece() throws(Problem) -> Piece? {
-    guard var piece = current.take() else { return nil }
+  /// Reads up to the end of the piece or of the chunk, and returns whether the piece is ready.
+  private mutating func read(_ piece: inout Piece) throws(Problem) -> Bool {
     let start = at
     advance()
     let isOpen = extent.depth > 0 || extent.isInString
@@ -180,43 +186,49 @@ package struct JSONSplitter {
       piece.isOversized = true
       piece.buffer = []
       current = piece
-      return piece
+      return true
     }
     if isOpen, at < chunk.count { throw problem("invalid JSON: unterminated string") }
     if isOpen, isAtEnd {
       throw problem("the input is truncated: the value on line \(piece.line) is not closed")
     }
-    if isComplete, piece.isOversized { return nil }
+    if isComplete, piece.isOversized { return false }
     if isComplete, piece.buffer.isEmpty {
       piece.buffer = chunk
       piece.range = start..<at
-      return piece
+      return true
     }
     if !piece.isOversized { piece.buffer += chunk[start..<at] }
     guard isComplete else {
       current = piece
-      return nil
+      return false
     }
     piece.range = piece.buffer.indices
-    return piece
+    return true
   }
 
   private mutating func advance() {
-    let bytes: [UInt8] = chunk
-    var end = at
-    if case .lines = layout {
-      while end < bytes.count, bytes[end] != .lineFeed { end += 1 }
-    } else {
-      var extent = extent
-      while end < bytes.count, extent.includes(bytes[end]) {
-        if bytes[end] == .lineFeed {
-          line += 1
-          lineStart = end + 1
-        }
-        end += 1
+    guard !hasLines else {
+      let start = at
+      at = unsafe chunk.withUnsafeBytes { bytes in
+        guard let base = bytes.baseAddress,
+          let end = unsafe memchr(base + start, Int32(UInt8.lineFeed), bytes.count - start)
+        else { return bytes.count }
+        return unsafe UnsafeRawPointer(end) - base
       }
-      self.extent = extent
+      return
     }
+    let bytes: [UInt8] = chunk
+    var extent = extent
+    var end = at
+    while end < bytes.count, extent.includes(bytes[end]) {
+      if bytes[end] == .lineFeed {
+        line += 1
+        lineStart = end + 1
+      }
+      end += 1
+    }
+    self.extent = extent
     at = end
   }
 

@@ -33,6 +33,8 @@ extension JSONCursor {
     case UInt8.quote: node = .text(try string("a string"))
     case UInt8(ascii: "{"):
       var members: [Tree.Member] = []
+      // Most objects are records of a few fields, which then need one allocation.
+      members.reserveCapacity(4)
       try object { (cursor) throws(JSONError) in
         _ = cursor.peek()
         let line = cursor.line
