@@ -17,9 +17,12 @@ package struct JSONError: Error, Hashable, Sendable, CustomStringConvertible {
   }
 }
 
-/// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. `JSON` uses it to
-/// build a tree, and the history reader uses it directly. Invalid input throws a `JSONError` and
-/// never traps. Nesting is bounded, so that no input can overflow the stack.
+/// The project's only JSON lexer (RFC 8259), which reads from a range of bytes. Invalid input
+/// throws a `JSONError` and never traps. Nesting is bounded, so that no input can overflow the
+/// stack.
+///
+/// json-c 0.16 cannot replace it. That library is slower, gives no position for a value, and
+/// silently clamps integers to 64 bits, drops duplicate names and cuts a name at a NUL.
 @usableFromInline
 package struct JSONCursor {
   @usableFromInline package let bytes: [UInt8]
@@ -29,6 +32,10 @@ package struct JSONCursor {
   /// overflow.
   @usableFromInline let maximumDepth: Int
   @usableFromInline var depth = 0
+  /// The line of `at`, counted from 1 at the start of the range.
+  @usableFromInline package var line = 1
+  /// How many more elements, names and values may be read. It is negative after too many.
+  @usableFromInline package var elementsLeft: Int = .max
 
   package init(_ bytes: [UInt8], from start: Int, to end: Int, maximumDepth: Int) {
     precondition(
@@ -43,11 +50,18 @@ package struct JSONCursor {
   // MARK: Tokens
 
   /// Skips whitespace and returns the next byte without consuming it, or `nil` at the end.
-  @inlinable
+  @inlinable @inline(__always)
   package mutating func peek() -> UInt8? {
+    // Compact JSON has no whitespace, and then needs no call.
+    at < end && bytes[at] > .space ? bytes[at] : peekAfterWhitespace()
+  }
+
+  @usableFromInline
+  mutating func peekAfterWhitespace() -> UInt8? {
     while at < end {
       let byte = bytes[at]
-      guard byte == 0x20 || byte == 0x09 || byte == 0x0D || byte == 0x0A else { return byte }
+      guard byte.isWhitespace else { return byte }
+      if byte == .lineFeed { line += 1 }
       at += 1
     }
     return nil
@@ -90,6 +104,7 @@ package struct JSONCursor {
     try enter(UInt8(ascii: "["), "a JSON array")
     if !skip(UInt8(ascii: "]")) {
       while true {
+        try count(1)
         try element(&self)
         if skip(UInt8(ascii: "]")) { break }
         try expect(UInt8(ascii: ","), "a comma or ]")
@@ -107,6 +122,7 @@ package struct JSONCursor {
     try enter(UInt8(ascii: "{"), "a JSON object")
     if !skip(UInt8(ascii: "}")) {
       while true {
+        try count(2)
         try member(&self)
         if skip(UInt8(ascii: "}")) { break }
         try expect(UInt8(ascii: ","), "a comma or }")
@@ -136,7 +152,14 @@ package struct JSONCursor {
     at += 1
   }
 
+  @inlinable
+  mutating func count(_ elements: Int) throws(JSONError) {
+    elementsLeft -= elements
+    guard elementsLeft >= 0 else { throw JSONError(at: at, text: "too many elements") }
+  }
+
   /// Skips one value of any type.
+  @usableFromInline
   package mutating func skipValue() throws(JSONError) {
     switch peek() {
     case UInt8(ascii: "\""): _ = try string("a string")
