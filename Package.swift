@@ -191,7 +191,7 @@ let package = Package(
     // The files of a backup, the validity of its cut and the merge of ap replicas.
     library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
     // TLS contexts and sessions, SHA-256, secure random numbers.
-    library("KVTLS", in: .network, ["KVBase", "KVText", "COpenSSL"]),
+    library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
     // The blocking HTTP client of trace exports, object stores and imports.
     library("KVCurl", in: .network, ["KVBase", "CCurl"]),
     // Event loop, connections, timers, threads.

@@ -9,8 +9,9 @@ package struct TextError: Error, Hashable, Sendable, CustomStringConvertible {
 /// Converts a text file to UTF-8, one chunk at a time. Every text input passes through this type.
 ///
 /// A byte-order mark names the encoding. Without one, the caller's encoding applies, or UTF-8.
-/// UTF-8 is not validated, so that a reader of records can reject one record and continue.
-/// `text(of:)` validates a whole file.
+/// UTF-8 is not validated, and an invalid character of another encoding becomes invalid UTF-8, so
+/// that a reader of records can reject one record and continue. `text(of:)` validates a whole file.
+/// Copies share their conversion, so only one of them may be used.
 package struct TextDecoder: Sendable {
   private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
   private static let encodings: [(mark: [UInt8], name: String)] = [
@@ -39,6 +40,10 @@ package struct TextDecoder: Sendable {
     converter = try Converter(from: encoding)
   }
 
+  package static func hasMark(_ start: [UInt8]) -> Bool {
+    encodings.contains { start.starts(with: $0.mark) }
+  }
+
   /// Returns the UTF-8 bytes of the next chunk. `isLast` marks the end of the input.
   package mutating func decode(_ chunk: [UInt8], isLast: Bool) throws(TextError) -> [UInt8] {
     var bytes = chunk
@@ -48,7 +53,7 @@ package struct TextDecoder: Sendable {
       guard start == nil else { return [] }
       try chooseEncoding(bytes)
     }
-    return withoutMarks(try converter?.convert(bytes, isLast: isLast) ?? bytes, isLast: isLast)
+    return withoutMarks(converter?.convert(bytes, isLast: isLast) ?? bytes, isLast: isLast)
   }
 
   /// Decodes a whole file. Every line ending (CRLF, CR or LF) becomes LF.
@@ -116,13 +121,14 @@ package struct TextDecoder: Sendable {
 
 /// One conversion by `iconv`. Only the decoder that has created it may use it.
 @safe private final class Converter: @unchecked Sendable {
-  private static let outputBytes = 16 << 10
+  private static let stepBytes = 1 << 10
 
-  private let encoding: String
   private let handle: iconv_t
-  /// An incomplete character, or the input from an invalid one.
-  private var pending: [UInt8] = []
-  private var convertedCount = 0
+  /// The bytes to skip at an invalid character.
+  private let unitBytes: Int
+  /// The input that is not converted yet. Between calls, it is an incomplete character.
+  private var pending: ArraySlice<UInt8> = []
+  private var output = [UInt8](repeating: 0, count: 4 * stepBytes)
 
   /// Returns `nil` if no conversion is needed.
   init?(from encoding: String?) throws(TextError) {
@@ -134,46 +140,48 @@ package struct TextDecoder: Sendable {
       throw TextError(
         "the encoding '\(encoding.escaped)' is not available; 'iconv -l' lists the encodings")
     }
-    self.encoding = encoding
+    let name = encoding.uppercased().filter { $0 != "-" }
+    let isWide = ["UTF16", "UCS2", "UNICODE"].contains(where: name.hasPrefix)
+    unitBytes = isWide ? 2 : ["UTF32", "UCS4"].contains(where: name.hasPrefix) ? 4 : 1
     unsafe handle = opened
   }
 
   deinit { unsafe iconv_close(handle) }
 
-  /// Before the last chunk, it returns the text before an invalid character, and throws in the next
-  /// call. The size of the chunks then does not change how much of the input is read.
-  func convert(_ chunk: [UInt8], isLast: Bool) throws(TextError) -> [UInt8] {
-    pending += chunk
+  /// An invalid or truncated character becomes 0xFF, which is never valid in UTF-8.
+  func convert(_ chunk: [UInt8], isLast: Bool) -> [UInt8] {
+    pending = (Array(pending) + chunk)[...]
     var text: [UInt8] = []
-    var status: Int32
-    repeat { status = step(isFlush: false, into: &text) } while status == E2BIG
-    guard status == 0 || !isLast && (status == EINVAL || !text.isEmpty) else {
-      throw TextError(
-        "the text is not valid \(encoding.escaped) at byte \(convertedCount + 1); check its"
-          + " encoding, and whether it is complete")
+    while !pending.isEmpty {
+      let status = step(into: &text)
+      if status == EINVAL, !isLast { break }
+      if status == EINVAL || status == EILSEQ {
+        text.append(0xFF)
+        pending = pending.dropFirst(unitBytes)
+      }
     }
     // Some encodings hold a letter back until they know that no accent follows.
-    if isLast { _ = step(isFlush: true, into: &text) }
+    if isLast { _ = step(into: &text) }
     return text
   }
 
-  /// Returns 0 or the error number: `E2BIG` if the output is full, `EINVAL` if the input ends
-  /// inside a character, and `EILSEQ` at an invalid character.
-  private func step(isFlush: Bool, into text: inout [UInt8]) -> Int32 {
-    var output = [UInt8](repeating: 0, count: Self.outputBytes + pending.count)
-    var inputLeft = pending.count
+  /// Converts pending input, or flushes if there is none. Returns 0 or the error number: `E2BIG` if
+  /// the output is full, `EINVAL` inside an incomplete character, and `EILSEQ` at an invalid one.
+  private func step(into text: inout [UInt8]) -> Int32 {
+    var part = Array(pending.prefix(Self.stepBytes))
+    var inputLeft = part.count
     var outputLeft = output.count
-    let status: Int32 = unsafe pending.withUnsafeMutableBytes { input in
+    let status: Int32 = unsafe part.withUnsafeMutableBytes { input in
       unsafe output.withUnsafeMutableBytes { output in
-        guard isFlush || input.count > 0 else { return 0 }
-        var from = unsafe isFlush ? nil : input.baseAddress?.assumingMemoryBound(to: CChar.self)
+        var from =
+          unsafe input.count == 0 ? nil : input.baseAddress?.assumingMemoryBound(to: CChar.self)
         var to = unsafe output.baseAddress?.assumingMemoryBound(to: CChar.self)
         return unsafe iconv(handle, &from, &inputLeft, &to, &outputLeft) == -1 ? errno : 0
       }
     }
-    convertedCount += pending.count - inputLeft
-    pending.removeFirst(pending.count - inputLeft)
+    let isCut = part.count < pending.count
+    pending = pending.dropFirst(part.count - inputLeft)
     text += output.dropLast(outputLeft)
-    return status
+    return status == EINVAL && isCut ? 0 : status
   }
 }

@@ -1,8 +1,8 @@
 internal import COpenSSL
 internal import Glibc
-internal import KVText
 
-/// The blocks of a PEM file. Text around the blocks, indentation and any line ending are accepted.
+/// The blocks of a PEM file. Text around the blocks, indentation, any line ending, byte-order marks
+/// and UTF-16 are accepted.
 package struct PEMFile {
   private struct Block {
     let label: String
@@ -15,16 +15,9 @@ package struct PEMFile {
 
   package init(role: String, path: String) throws(TLSError) {
     name = "the \(role) file \(path)"
-    let bytes = try Self.contents(of: path, name: name)
-    var decoder = TextDecoder()
-    let text: String
-    do {
-      // PEM is ASCII. Copying from a web page adds other characters, such as no-break spaces.
-      let ascii = try decoder.decode(bytes, isLast: true).filter { (1..<0x80).contains($0) }
-      text = String(decoding: ascii, as: UTF8.self)
-    } catch {
-      throw TLSError("can't read \(name): \(error)")
-    }
+    // PEM is ASCII, so it needs no decoding. Editors and web pages add other bytes around it.
+    let bytes = try Self.contents(of: path, name: name).filter { (1..<0x80).contains($0) }
+    let text = String(decoding: bytes, as: UTF8.self)
     var open: Block?
     for line in text.split(whereSeparator: \.isNewline).flatMap(Self.separateMarkers) {
       if line.hasPrefix("-----BEGIN ") {

@@ -71,7 +71,7 @@ package struct ImportReader {
     let options = TableOptions(
       isTabSeparated: format == .tsv, hasHeader: hasHeader, hasQuotes: hasQuotes, keys: keys)
     let table = try TableReader(&input, options)
-    guard hasHeader != nil || table.schema.header != nil || table.schema.sample.isEmpty else {
+    guard hasHeader != nil || table.schema.header != nil || !table.schema.hasRows else {
       throw TextError(
         "the first row could be a header or a record; name the columns key and value, or use"
           + " --header yes or --header no. To store each row as a JSON object, use --key COLUMN")

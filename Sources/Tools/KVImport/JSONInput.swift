@@ -142,8 +142,11 @@ struct JSONInput {
       return nil
     }
     // Without `key`, an array at a deeper level is a part of a value in a flat object.
-    let paths: [[String]] = object.arrays.filter {
-      $0.names.contains(key?.lowercased() ?? "key") && (key != nil || $0.path.count == 1)
+    // An array inside a record is a part of that record.
+    let field: String = key?.lowercased() ?? "key"
+    let paths: [[String]] = object.arrays.filter { path, names in
+      names.contains(field) && (key != nil || path.count == 1)
+        && !path.indices.contains { object.fields[Array(path[..<$0])]?.contains(field) == true }
     }.map(\.path)
     if let path = paths.first {
       guard mayBeWrapped else { return nil }
@@ -163,6 +166,8 @@ private struct ObjectSurvey {
   var cursor: JSONCursor
   private(set) var isComplete = false
   private(set) var names: Set<String> = []
+  /// The lowercase names in each nested object, by its path.
+  private(set) var fields: [[String]: Set<String>] = [:]
   /// The arrays of objects, each with the lowercase names of its first element.
   private(set) var arrays: [(path: [String], names: Set<String>)] = []
 
@@ -181,7 +186,11 @@ private struct ObjectSurvey {
   private mutating func read(_ cursor: inout JSONCursor, at path: [String]) throws(JSONError) {
     try cursor.object { (cursor) throws(JSONError) in
       let name = try cursor.name()
-      if path.isEmpty { names.insert(name) }
+      if path.isEmpty {
+        names.insert(name)
+      } else {
+        fields[path, default: []].insert(name.lowercased())
+      }
       guard cursor.peek() != UInt8(ascii: "{") else { return try read(&cursor, at: path + [name]) }
       let inner = Self.namesOfFirstElement(cursor)
       if !inner.isEmpty { arrays.append((path + [name], inner)) }

@@ -19,7 +19,6 @@ struct RowSplitter {
     var isSpaced: Bool?
     var hasQuotedCell = false
     var followsBlankRow = false
-    var hasLineEnding = false
 
     /// The cells without surrounding whitespace.
     var titles: [String] { cells.map { String(Substring(decoding: $0, as: UTF8.self).trimmed) } }
@@ -31,6 +30,11 @@ struct RowSplitter {
     /// Whether the row starts like a comment. A lone `#` is the name of a column of numbers.
     var startsWithHash: Bool {
       text.bytes.first == UInt8(ascii: "#") && (cells.count < 2 || cells[0].count > 1)
+    }
+
+    /// Whether the row is a comment rather than a record with a key such as `#1001`.
+    var isComment: Bool {
+      startsWithHash && (filledCount < 2 || "# ".utf8.contains(text.bytes[1]))
     }
 
     mutating func add(_ cell: [UInt8]) {
@@ -67,7 +71,6 @@ struct RowSplitter {
         }
         guard try skip(delimiter, &row, &input) else { break }
       }
-      row.hasLineEnding = try input.peek() != nil
       let hasReturn = try input.skip(.carriageReturn)
       if try !input.skip(.lineFeed), hasReturn { input.line += 1 }
       if row.filledCount > 0 || row.text.isOversized || row.problem != nil { return row }

@@ -20,14 +20,11 @@ struct TableReader {
   /// The header's lowercase names, and the one by which a further header is noticed.
   private let headerNames: [String]
   private let keyName: [UInt8]
-  /// Whether the program that wrote the table omits the empty cells at the end of a row.
-  private let omitsCells: Bool
   var allowsLoss: Bool = false
   /// The rows that were read to recognize a footer.
   private var ahead: [Row] = []
   private var earlier = EarlierRows()
   private var skipped = Tally()
-  private var short = Tally()
   private var paddedCount = 0
 
   /// The properties of the records so far, which distinguish a footer from them.
@@ -58,7 +55,6 @@ struct TableReader {
     headerNames = Array((schema.header?.names ?? []).prefix(width))
     let isNamed: Bool = schema.header.map(options.isHeader) ?? false
     keyName = Array((isNamed ? options.keys?.column ?? "key" : headerNames.first ?? "").utf8)
-    omitsCells = Self.omitsCells(schema.sample, width: width)
     for row in schema.titles { skipped.add(row) }
   }
 
@@ -73,22 +69,6 @@ struct TableReader {
     return validity
   }
 
-  /// An unquoted line break also leaves short rows, but in pairs that add up to one row.
-  private static func omitsCells(_ sample: [Row], width: Int) -> Bool {
-    if sample.contains(where: { $0.cells.count == width && $0.cells.last == [] }) { return false }
-    var rest = sample[...]
-    while let row = rest.popFirst() {
-      if let next = rest.first, row.cells.count + next.cells.count == width + 1 {
-        if row.cells.count < width { rest.removeFirst() }
-      } else if (2..<max(2, width)).contains(row.cells.count), row.hasLineEnding,
-        !row.startsWithHash, !row.followsBlankRow
-      {
-        return true
-      }
-    }
-    return false
-  }
-
   /// Returns the next row that may be a record, or `nil` at the end of the input.
   mutating func next(_ input: inout ImportInput) throws -> (Row, ImportReader.Fields)? {
     while var row = try nextRow(&input) {
@@ -99,7 +79,6 @@ struct TableReader {
       if row.isPadded { paddedCount += 1 }
       let fields = Result { () throws(TextError) in try self.fields(of: row) }
       if case .success = fields {
-        if row.cells.count < width { short.add(row) }
         earlier.hasBlankRow =
           earlier.hasBlankRow || row.followsBlankRow && earlier.leastFilledCount != nil
         earlier.leastFilledCount = min(earlier.leastFilledCount ?? .max, row.filledCount)
@@ -114,7 +93,6 @@ struct TableReader {
   var notes: [String] {
     [
       (skipped.count, "note: skipped titles, comments or repeated headers in \(skipped.text)"),
-      (short.count, "note: read missing cells as empty in \(short.text)"),
       (paddedCount, "warning: spaces around cells were kept in \(Measure.records(paddedCount))"),
     ].filter { $0.0 > 0 }.map(\.1)
   }
@@ -166,7 +144,9 @@ struct TableReader {
       cell.count >= keyName.count && cell.count <= keyName.count + 4
         && cell.drop { $0 == .space }.starts(with: keyName) { $0 | 32 == $1 | 32 }
     }
-    guard hasKeyName, !headerNames.isEmpty else { return .record }
+    guard hasKeyName || row.cells[0] == schema.header?.cells[0], !headerNames.isEmpty else {
+      return .record
+    }
     let names: [String] = row.names
     if row.fits(columns: width), names.starts(with: headerNames) { return .sameHeader }
     let own = Set(headerNames).subtracting([""])
@@ -179,7 +159,9 @@ struct TableReader {
   private func isSkipped(_ row: inout Row) throws(TextError) -> Bool {
     let text: [UInt8] = row.text.bytes
     if row.startsWithHash, schema.hasComments || text.starts(with: "# ".utf8) {
-      if row.cells.count < width, !text.contains(where: \.isLineBreak) { return true }
+      if row.isComment, row.cells.count < width, !text.contains(where: \.isLineBreak) {
+        return true
+      }
       row.problem = "the row could be a comment or a record; remove it, or quote its first cell"
     }
     if schema.titles.contains(where: { $0.text.bytes == text }) { return true }
@@ -191,7 +173,10 @@ struct TableReader {
     case .record: break
     case .sameHeader:
       // The words "key" and "value" make a plausible record, and so does a single name.
-      guard width == 1 || options.keys == nil && options.isHeader(row) else { return true }
+      let isPlausible: Bool = width == 1 || options.keys == nil && options.isHeader(row)
+      if !isPlausible, row.titles.starts(with: schema.header?.titles.prefix(width) ?? []) {
+        return true
+      }
       if !isStated {
         row.problem = "the row repeats the header; remove it, or use --header yes to import it"
       }
@@ -214,6 +199,10 @@ struct TableReader {
       row.cells.count < width || row.text.bytes.contains(where: \.isLineBreak)
     else { return false }
     let delimiter: UInt8 = schema.splitter.delimiter
+    let joined = row.cells.first { $0.contains(where: \.isLineBreak) && $0.contains(delimiter) }
+    // Only a program that quotes cells doubles their quotes.
+    if joined?.contains(.quote) == true { return false }
+    if joined != nil, delimiter == .tab || row.cells.count < width { return true }
     let allowsSpaces: Bool = delimiter == .tab || schema.splitter.trimsSpaces
     let areRows: [Bool] = row.text.bytes.split(whereSeparator: \.isLineBreak).map { line in
       var plain = Row(line: 0)
@@ -240,9 +229,11 @@ struct TableReader {
     guard count > 1 else {
       throw TextError("\(problem); remove the row if it is a note, or add its missing delimiters")
     }
-    guard omitsCells || allowsLoss else {
+    // A row that omits its empty last cells looks like one that has lost any other cell.
+    guard allowsLoss else {
       throw .loss(
-        "\(problem); the row may be cut off, or split by an unquoted line break. Complete it",
+        "\(problem); the row may omit empty cells, be cut off, or be split by an unquoted line"
+          + " break. Complete it",
         accepted: "read the missing cells as empty")
     }
   }

@@ -34,8 +34,7 @@ package struct TableSchema {
   private(set) var titles: [RowSplitter.Row] = []
   /// Whether a line above the table starts with `#`.
   private(set) var hasComments = false
-  /// The first rows after the header.
-  private(set) var sample: [RowSplitter.Row] = []
+  private(set) var hasRows = false
   /// The lines that give a file of failed rows the same schema.
   private(set) var prologue: [[UInt8]] = []
 
@@ -113,7 +112,8 @@ package struct TableSchema {
     } else {
       try readTwoColumns(&input, samples(trimsSpaces: false), hasHeader: options.hasHeader)
     }
-    sample = Self.rows(in: try input.lookahead(), splitter)
+    hasRows = !Self.rows(in: try input.lookahead(), splitter).isEmpty
+    if hasComments { prologue.insert(Array("#".utf8), at: max(0, prologue.count - 1)) }
   }
 
   private static func rows(in start: [UInt8], _ splitter: RowSplitter, line: Int = 1) -> [Row] {
@@ -152,7 +152,13 @@ package struct TableSchema {
       sample.rows.enumerated().filter { options.isHeader($1) }.map { (sample, $0, rank($1)) }
     }.sorted { $0.rank.lexicographicallyPrecedes($1.rank) }
     func firstRecord(above index: Int, in rows: [Row]) -> Row? {
-      rows[..<index].first { !$0.isTitle(above: rows[index]) }
+      rows[..<index].first { row in
+        // Without --key, any two cells make a record, whatever their delimiter.
+        let isPair = samples.contains {
+          $0.rows.contains { $0.line == row.line && $0.filledCount > 1 && !$0.isComment }
+        }
+        return !row.isTitle(above: rows[index]) || options.keys == nil && isPair
+      }
     }
     guard let best = matches.first else { return nil }
     let valid = matches.first { firstRecord(above: $0.index, in: $0.sample.rows) == nil }
@@ -165,9 +171,12 @@ package struct TableSchema {
         problem + (options.keys == nil ? ", or use --header no if every row is a record" : ""))
     }
     let row: Row = sample.rows[index]
-    if options.hasHeader == nil, let next = sample.rows.dropFirst(index + 1).first,
-      next.filledCount > row.filledCount, row.hasOnlyFirstCell || options.isHeader(next)
-    {
+    let wider = sample.rows.dropFirst(index + 1).enumerated().first { distance, next in
+      next.filledCount > row.filledCount
+        && (distance == 0 && row.hasOnlyFirstCell
+          || (distance == 0 || next.followsBlankRow) && options.isHeader(next))
+    }
+    if options.hasHeader == nil, let next = wider?.element {
       throw TextError(
         "line \(row.line) could be a title or the header, because line \(next.line) has more cells;"
           + " remove a title, or use --header yes")
@@ -226,7 +235,9 @@ package struct TableSchema {
     splitter = samples[0].splitter
     guard let line = samples.compactMap(\.rows.first?.line).min() else { return }
     let possible = samples.filter { body($0).first.map(fits) ?? false }
-    let best = possible.count == 1 ? possible : possible.filter { body($0).allSatisfy(fits) }
+    var best = possible.count == 1 ? possible : possible.filter { body($0).allSatisfy(fits) }
+    let firstRow = best.map { body($0).startIndex }.min()
+    best.removeAll { body($0).startIndex != firstRow }
     guard !possible.isEmpty else {
       throw TextError(
         "line \(line) is neither a header with the columns key and value nor a row of two columns;"
@@ -257,7 +268,7 @@ extension RowSplitter.Row {
   /// Whether the row is no record of the table. Rows of several cells, such as the date of an
   /// export, must be narrower than the table, and a blank row must separate them from it.
   fileprivate func isTitle(above header: Self) -> Bool {
-    startsWithHash
+    isComment
       || filledCount < header.filledCount && (filledCount == 1 || header.followsBlankRow)
   }
 }

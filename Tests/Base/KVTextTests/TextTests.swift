@@ -54,6 +54,13 @@ import Testing
     for name in ["", "unknown"] { #expect(throws: TextError.self) { try decode([], name) } }
   }
 
+  @Test(arguments: [1, 3, 5_000]) func theTextContinuesAfterAnInvalidCharacter(chunk: Int) throws {
+    let start = String(repeating: "🙂a", count: 500)
+    let file = Self.utf16(start, isBigEndian: false) + [0, 0xD8, 0x62, 0]
+    #expect(try decode(file, "UTF-16LE", chunk: chunk) == Array(start.utf8) + [0xFF, 0x62])
+    #expect(try decode([0x61, 0x81, 0x62], "windows-1252", chunk: chunk) == [0x61, 0xFF, 0x62])
+  }
+
   @Test func everyLineEndingBecomesALineFeed() throws {
     #expect(try TextDecoder.text(of: Array("a\r\nb\rc\n\r\nd".utf8)) == "a\nb\nc\n\nd")
   }
@@ -61,8 +68,8 @@ import Testing
   @Test(
     arguments: [
       ([0x61, 10, 0xF6, 10], "line 2 is not valid UTF-8; save the file as UTF-8"),
-      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0, 0xD8, 0x61, 0], "not valid UTF-16LE at byte 7"),
-      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0x61], "not valid UTF-16LE at byte 7"),
+      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0, 0xD8, 0x61, 0], "line 2 is not valid"),
+      ([0xFF, 0xFE, 0x61, 0, 10, 0, 0x61], "line 2 is not valid"),
     ] as [([UInt8], String)])
   func invalidTextIsRefusedWithItsPosition(_ file: [UInt8], _ message: String) {
     let error = #expect(throws: TextError.self) { try TextDecoder.text(of: file) }

@@ -298,6 +298,7 @@ import Testing
 
   @Test func tablesWithoutAHeader() {
     #expect(read("a,1,\n#b,2,", "t.csv", header: false).records == ["a=1", "#b=2"])
+    #expect(read("#f,w\n#0,b\nx,a;b", header: false).records == ["#f=w", "#0=b", "x=a;b"])
     #expect(read("Title,\nname,data\na,1", header: true).error.contains("could be a title"))
     #expect(read("name,data\na,1\nname,data\nb,2", header: true).records == ["a=1", "b=2"])
     #expect(read("a,1\nb,2", "t.CSV", header: false).records == ["a=1", "b=2"])

@@ -91,12 +91,28 @@ import Testing
     ("Id,ID\n1,2\n", #"more than one column named "id""#),
     ("0,b\nid,name\n1,a\n", "line 2 looks like the header"),
     ("id,,\n,,\nno,a,b\n1,2,3\n", "line 1 could be a title or the header"),
+    ("Sorted by,id,\nAt,2024,\n,,\nid,a,b\n1,x,y\n", "line 1 could be a title or the header"),
+    ("#f00,red\nid,name\n1,a\n", "line 2 looks like the header"),
+    ("# orders\nid,a,b\n#1001,x\n", "line 3: the row could be a comment or a record"),
+    ("id\ta\n1\t\"x\n2\t\n3\t\n4\t5\"\n", "line 2: a quoted cell, up to line 5"),
     ("id,name\n1\n", "line 2: expected 2 columns, found 1"),
     ("id,name\n1,a,b\n", "line 2: expected 2 columns, found 3"),
   ])
   func aWrongHeaderOrRowIsNamed(text: String, problem: String) {
     let found = read(text)
-    #expect(found.count == 1 && found[0].contains(problem), "\(found)")
+    #expect(found.first?.contains(problem) == true, "\(found)")
+    #expect(found.dropFirst().allSatisfy { $0.hasPrefix("note: ") }, "\(found)")
+  }
+
+  @Test(arguments: ["a,1\nb,2\n\nkey,value,expires_at_ms\nc,3,\n", "a,1\nb,x|key|value\n"])
+  func recordsAboveAHeaderAreNotTakenForTitles(text: String) {
+    let found = read(text, "t.csv", key: nil)
+    #expect(found.count == 1 && found[0].contains("line 1 above it may be a record"), "\(found)")
+  }
+
+  @Test func anArrayInsideARecordIsAPartOfIt() {
+    let found = read(#"{"a":{"id":1,"tags":[{"id":9}]},"b":{"id":2}}"#)
+    #expect(found.count == 1 && found[0].contains("the key is missing"), "\(found)")
   }
 
   @Test(arguments: ["users.csv", "-"]) func withoutAKeyTheColumnsAreListed(path: String) {
@@ -113,9 +129,9 @@ import Testing
     ("id,,\n,,\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
     ("id\nid;a;b\n1;x;y\n2;z;\n", "skipped"), ("Date,today\n\nid,a,b\n1,x,y\n2,z,\n", "skipped"),
     ("# by a, id\nid,a,b\n1,x,y\n# more\n2,z,\n#end\n", "skipped"),
-    ("id,a,b\n1,x,y\nID,a,b\n2,z,\n", "skipped"),
+    ("id,a,b\n1,x,y\nid,a,b\n2,z,\n", "skipped"),
+    ("id       ,a,b\n1,x,y\nid       ,a,b\n2,z,\n", "skipped"),
     ("T,,\nid,a,b\n1,x,y\nT,,\nid,a,b\n2,z,\n", "skipped"),
-    ("id,a,b\n1,x,y\n2,z\n", "missing cells"),
     (#"{"n":2,"d":{"r":[{"id":"1","a":"x","b":"y"},{"id":"2","a":"z","b":""}]}}"#, #""d.r""#),
   ])
   func aTableWithMoreAroundItHasTheSameRecords(text: String, note: String) {
@@ -130,7 +146,9 @@ import Testing
     ("Second,,\n,,\nid,a,b\n", "line 4: the row looks like a note, a total or a title"),
     ("a,id,b\nx,3,y\n", "line 4 looks like the header of a table with other columns"),
     ("id,a,b,c\n3,x,y,z\n", "line 4 looks like the header of a table with other columns"),
-    ("3,first\nsecond,y\n", "unquoted line break"),
+    ("3,first\nsecond,y\n", "unquoted line break"), ("3,y\n", "may omit empty cells"),
+    ("ID,A,B\n", "line 4: the row repeats the header"),
+    ("3,\"x\n4,,\n5,12\"\n", "line 4: a quoted cell, up to line 6"),
     ("3,x,\"y\n4,x,y\n5,x,12\"\n", "line 4: a quoted cell, up to line 6"),
   ])
   func doubtfulRowsAreNotStored(rest: String, problem: String) {

@@ -13,6 +13,7 @@ import Testing
       (Array("key,value\nbin,\u{1}\0\0\0x\n".utf8), nil), (Array("\0\0\0\u{1},v\n".utf8), nil),
       (Array("REDIS0_HOST=h\nCOLOR=\u{1B}[1m\n".utf8), nil),
       (Array("PAR1,".utf8) + [0xE9, 10], nil),
+      ([0xFF, 0xFE, 0, 0, 0x21, 4, 0, 0, 44, 0, 0, 0], nil),
       (Array("PAR1".utf8) + [0x15, 4], "Parquet"), (Array("BZh91AY&SY".utf8) + [10, 3], "bzcat"),
       ([0x89, 0x50, 0x4E, 0x47, 13, 10, 0x1A, 10, 0, 0, 0, 13, 0, 0, 1], "binary file"),
     ] as [([UInt8], String?)])

@@ -33,9 +33,9 @@ extension JSONCursor {
     case UInt8.quote: node = .text(try string("a string"))
     case UInt8(ascii: "{"):
       var members: [Tree.Member] = []
-      // Most objects are records of a few fields, which then need one allocation.
-      members.reserveCapacity(4)
       try object { (cursor) throws(JSONError) in
+        // Most objects are records of a few fields, which then need one allocation.
+        if members.isEmpty { members.reserveCapacity(4) }
         _ = cursor.peek()
         let line = cursor.line
         let name = try cursor.name()

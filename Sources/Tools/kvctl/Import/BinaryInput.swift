@@ -68,6 +68,7 @@ enum BinaryInput {
     {
       throw TextError("\(name) is \(kind.name), which cannot be imported; \(kind.remedy)")
     }
+    guard !TextDecoder.hasMark(start) else { return }
     // UTF-16 has no three zero bytes in a row, and a crash leaves only zeros in a text file.
     let isText: Bool = String(validating: line, as: UTF8.self) != nil
     let hasSeparator: Bool = firstCell.count < line.count
