@@ -144,7 +144,7 @@ struct TableReader {
       cell.count >= keyName.count && cell.count <= keyName.count + 4
         && cell.drop { $0 == .space }.starts(with: keyName) { $0 | 32 == $1 | 32 }
     }
-    guard hasKeyName || row.cells[0] == schema.header?.cells[0], !headerNames.isEmpty else {
+    guard hasKeyName || row.text.bytes == schema.header?.text.bytes, !headerNames.isEmpty else {
       return .record
     }
     let names: [String] = row.names
