@@ -23,7 +23,8 @@ extension TextError {
 
   static func encoding(of subject: String) -> TextError {
     TextError(
-      "\(subject) is not valid UTF-8; name the file's encoding, as with --encoding windows-1252")
+      "\(subject) has bytes that are not valid text; correct them, or name the file's encoding, as"
+        + " with --encoding windows-1252")
   }
 }
 

@@ -19,6 +19,7 @@ struct RowSplitter {
     var isSpaced: Bool?
     var hasQuotedCell = false
     var followsBlankRow = false
+    var endsWithReturn = false
 
     /// The cells without surrounding whitespace.
     var titles: [String] { cells.map { String(Substring(decoding: $0, as: UTF8.self).trimmed) } }
@@ -71,8 +72,8 @@ struct RowSplitter {
         }
         guard try skip(delimiter, &row, &input) else { break }
       }
-      let hasReturn = try input.skip(.carriageReturn)
-      if try !input.skip(.lineFeed), hasReturn { input.line += 1 }
+      row.endsWithReturn = try input.skip(.carriageReturn)
+      if try !input.skip(.lineFeed), row.endsWithReturn { input.line += 1 }
       if row.filledCount > 0 || row.text.isOversized || row.problem != nil { return row }
       followsBlankRow = true
     }

@@ -9,9 +9,12 @@ struct TableReader {
 
   /// A longer block at the end of a table counts as records.
   private static let maximumFooterRows = 10
-  private static let totals: [[UInt8]] = ["total", "totals", "total:", "grand total", "sum"].map {
-    Array($0.utf8)
-  }
+  private static let totals: [[UInt8]] = [
+    "total", "totals", "total:", "subtotal", "grand total", "sum",
+  ].map { Array($0.utf8) }
+  private static let noteProblem: String =
+    "the row looks like a note, a total or a title; remove it, or import it without the rows above"
+    + " it if it is a record"
 
   let schema: TableSchema
   private let options: TableOptions
@@ -99,13 +102,18 @@ struct TableReader {
 
   // MARK: Rows that are no records
 
-  /// Fails a footer, such as a source or a total, and the title of a further table. Such rows have
-  /// empty cells, and precede the end of the input or a header.
+  /// Fails a total, a footer such as a source, and the title of a further table. Such rows have
+  /// empty cells. A footer or a title precedes the end of the input or a header.
   private mutating func nextRow(_ input: inout ImportInput) throws -> Row? {
     guard ahead.isEmpty else { return ahead.removeFirst() }
-    guard let row = try schema.splitter.next(&input) else { return nil }
+    guard var row = try schema.splitter.next(&input) else { return nil }
     guard let least = earlier.leastFilledCount, !row.startsWithHash, row.filledCount < width
     else { return row }
+    let first: [UInt8] = row.cells.first ?? []
+    if Self.totals.contains(where: { $0.elementsEqual(first) { $0 | 32 == $1 | 32 } }) {
+      row.problem = row.problem ?? Self.noteProblem
+      return row
+    }
     let isFooter: Bool = startsFooter(row, least: least)
     guard isFooter || least > 1 && row.hasOnlyFirstCell else { return row }
     ahead = [row]
@@ -116,9 +124,7 @@ struct TableReader {
     }
     if following.map({ kind(of: $0) != .record }) ?? isFooter {
       for at in ahead.indices where ahead[at].problem == nil {
-        ahead[at].problem =
-          "the row looks like a note, a total or a title; remove it, or import it without the rows"
-          + " above it if it is a record"
+        ahead[at].problem = Self.noteProblem
       }
     }
     if let following { ahead.append(following) }
@@ -127,9 +133,6 @@ struct TableReader {
 
   private func startsFooter(_ row: Row, least: Int) -> Bool {
     guard !row.text.isOversized else { return false }
-    if Self.totals.contains(where: { $0.elementsEqual(row.cells[0]) { $0 | 32 == $1 | 32 } }) {
-      return true
-    }
     let isProse: Bool =
       row.hasOnlyFirstCell && row.cells[0].contains(.space)
       && (width > 2 || !earlier.hasSpaceInFirstCell)
@@ -149,10 +152,13 @@ struct TableReader {
     }
     let names: [String] = row.names
     if row.fits(columns: width), names.starts(with: headerNames) { return .sameHeader }
-    let own = Set(headerNames).subtracting([""])
-    let other = Set(names)
-    let isRelated: Bool = other.isSuperset(of: own) || other.isSubset(of: own)
-    return isRelated && min(own.count, other.count) > 1 ? .otherHeader : .record
+    // One name can be a value, such as a country's code, unless it would be the record's key.
+    let namesKey: Bool =
+      options.keys?.positions(in: schema.columns).contains {
+        $0 < row.cells.count && row.cells[$0] == schema.header?.cells[$0]
+      } ?? false
+    let shared: Set<String> = Set(headerNames).intersection(names).subtracting([""])
+    return shared.count > 1 || namesKey && width > 1 ? .otherHeader : .record
   }
 
   /// Sets the problem of a row that could also be a record.
@@ -164,6 +170,8 @@ struct TableReader {
       }
       row.problem = "the row could be a comment or a record; remove it, or quote its first cell"
     }
+    // Markdown has such a rule below its header.
+    if text.starts(with: "|--".utf8), text.allSatisfy("|-:".utf8.contains) { return true }
     if schema.titles.contains(where: { $0.text.bytes == text }) { return true }
     if text.count < 8, TableSchema.declaredDelimiter(text) == schema.splitter.delimiter {
       return true
@@ -202,6 +210,8 @@ struct TableReader {
     let joined = row.cells.first { $0.contains(where: \.isLineBreak) && $0.contains(delimiter) }
     // Only a program that quotes cells doubles their quotes.
     if joined?.contains(.quote) == true { return false }
+    // Swallowed rows would have the same line ending as this one.
+    if row.endsWithReturn, joined?.contains(.carriageReturn) == false { return false }
     if joined != nil, delimiter == .tab || row.cells.count < width { return true }
     let allowsSpaces: Bool = delimiter == .tab || schema.splitter.trimsSpaces
     let areRows: [Bool] = row.text.bytes.split(whereSeparator: \.isLineBreak).map { line in

@@ -110,6 +110,16 @@ import Testing
     #expect(found.count == 1 && found[0].contains("line 1 above it may be a record"), "\(found)")
   }
 
+  @Test func aSubtotalBetweenRecordsFails() {
+    let found = read("id,a,b\n1,x,y\nSubtotal,,5\n2,z,\n")
+    #expect(found.count == 3 && found[1].contains("line 3: the row looks like a note, a total"))
+  }
+
+  @Test func theRuleOfAMarkdownTableIsSkipped() {
+    let found = read("|id|a|b|\n|--|-|-|\n|1|x|y|\n|2|z||\n")
+    #expect(found.dropLast() == Self.rows[...], "\(found)")
+  }
+
   @Test func anArrayInsideARecordIsAPartOfIt() {
     let found = read(#"{"a":{"id":1,"tags":[{"id":9}]},"b":{"id":2}}"#)
     #expect(found.count == 1 && found[0].contains("the key is missing"), "\(found)")
@@ -146,6 +156,8 @@ import Testing
     ("Second,,\n,,\nid,a,b\n", "line 4: the row looks like a note, a total or a title"),
     ("a,id,b\nx,3,y\n", "line 4 looks like the header of a table with other columns"),
     ("id,a,b,c\n3,x,y,z\n", "line 4 looks like the header of a table with other columns"),
+    ("id,b,c\n3,y,z\n", "line 4 looks like the header of a table with other columns"),
+    ("id,c,d\n3,y,z\n", "line 4 looks like the header of a table with other columns"),
     ("3,first\nsecond,y\n", "unquoted line break"), ("3,y\n", "may omit empty cells"),
     ("ID,A,B\n", "line 4: the row repeats the header"),
     ("3,\"x\n4,,\n5,12\"\n", "line 4: a quoted cell, up to line 6"),
@@ -163,6 +175,7 @@ import Testing
   @Test(arguments: [
     "id,a\n1,\"12 High Street\nLondon, UK\"\n", "id,a\n1,\"{\n\"\"b\"\": 1,\n\"\"c\"\": 2}\"\n",
     "\"id\",\"a\"\n1,\"x\n2,y\"\n", ",id\n0,a\n", "#,id\n0,id\n", "id,a\n#fff,white\n",
+    "id,a\r\n1,\"Price\n1,200 EUR\"\r\n", "id\ta\r\n1\t\"all:\n\tcc\"\r\n",
   ])
   func anOrdinaryRowIsNotDoubted(text: String) {
     let found = read(text)
