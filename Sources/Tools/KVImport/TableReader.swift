@@ -158,7 +158,8 @@ struct TableReader {
         $0 < row.cells.count && row.cells[$0] == schema.header?.cells[$0]
       } ?? false
     let shared: Set<String> = Set(headerNames).intersection(names).subtracting([""])
-    return shared.count > 1 || namesKey && width > 1 ? .otherHeader : .record
+    let hasOnlyNames: Bool = width > 1 && !names.contains { Double($0) != nil }
+    return shared.count > 1 || namesKey && hasOnlyNames ? .otherHeader : .record
   }
 
   /// Sets the problem of a row that could also be a record.
