@@ -80,13 +80,14 @@ import Testing
     let target = try serve(configuration, .ap)
     defer { target.node.stop() }
     let before = 640 << 10
+    // A flush that the node's start has requested must not be the one that is held.
+    try awaitFlushRequests(target.node)
     try target.node.holding({ $0.flushes }, threads: 1) {
       // The flush can start while writes are logged but not applied, so apply most of them before
       // the log reaches the flush threshold.
       try write(0..<28, target)
       try write(28..<before / Self.valueBytes, target)
-      // Wait until the node has requested the flush.
-      usleep(100_000)
+      try awaitFlushRequests(target.node)
       try write(100..<120, target)
     }
     let isLetGo = try LiveNode.wait { target.node.retainedBytes < before }
@@ -109,6 +110,15 @@ import Testing
         .contains { $0.hasPrefix("spare-") }
     }
     #expect(hasSpare)
+  }
+
+  /// Returns once the node has requested any flush that is due. It does so in its maintenance pass,
+  /// on the first tick after every 100 ms. The calls of `map` wait for a delayed event loop.
+  private func awaitFlushRequests(_ node: LiveNode) throws {
+    for _ in 0..<3 {
+      usleep(100_000)
+      _ = try node.map()
+    }
   }
 
   /// Starts a node, and returns once it accepts writes.
